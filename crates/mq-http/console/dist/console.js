@@ -8067,7 +8067,7 @@ function failureOf(error) {
   if (!(error instanceof ConnectError))
     return { message: error instanceof Error ? error.message : String(error), isUnanswered: false };
   const isUnanswered = !error.metadata.has("mq-reason") && error.code !== Code.PermissionDenied;
-  return { message: isUnanswered ? "The broker does not answer." : error.rawMessage, code: error.code, isUnanswered };
+  return { message: isUnanswered ? "The broker is not responding." : error.rawMessage, code: error.code, isUnanswered };
 }
 function allSucceeded(items) {
   const failed = items.filter((item) => item.error);
@@ -9089,7 +9089,7 @@ async function discover(provider) {
   return processDiscoveryResponse(issuer, await discoveryRequest(issuer, requestOptions(provider)));
 }
 async function beginLogin(provider) {
-  if (!isSecureContext) throw new Error("Single sign-on needs the console on https, or on localhost.");
+  if (!isSecureContext) throw new Error("Single sign-on requires HTTPS, unless the console is on localhost.");
   const pending = {
     provider,
     verifier: generateRandomCodeVerifier(),
@@ -9466,10 +9466,10 @@ function Loading() {
 }
 function advice({ code }) {
   if (code === Code.PermissionDenied)
-    return ["You are not allowed to see this", "An administrator can add a rule under Access."];
+    return ["Permission denied", "An administrator can add an ACL rule on the Access page."];
   if (code === Code.NotFound) return ["Not found", "It may have been deleted, or ACLs may hide it."];
-  if (code === Code.InvalidArgument || code === void 0) return ["That did not work", ""];
-  return ["This cannot be loaded now", "The overview, or mqctl cluster health, says what is wrong."];
+  if (code === Code.InvalidArgument || code === void 0) return ["The request failed", ""];
+  return ["The data is currently unavailable", "To find the cause, see the Overview page or run mqctl cluster health."];
 }
 function Failed({ failure, onRetry = refresh }) {
   const [title, remedy] = advice(failure);
@@ -9498,7 +9498,7 @@ function Loaded({
 }
 function Unanswered({ brokers }) {
   if (!brokers?.length) return null;
-  return /* @__PURE__ */ a4(Notice, { tone: "warn", children: brokers.map(({ brokerId, reason }) => `This leaves out broker ${brokerId}: ${reason}.`).join(" ") });
+  return /* @__PURE__ */ a4(Notice, { tone: "warn", children: brokers.map(({ brokerId, reason }) => `Data from broker ${brokerId} is missing: ${reason}.`).join(" ") });
 }
 
 // src/ui/change.tsx
@@ -9541,7 +9541,7 @@ async function check(change2, values) {
     return {
       values,
       command,
-      preview: change2.preview?.(result) ?? /* @__PURE__ */ a4(Notice, { tone: "good", children: "The broker has accepted a dry run." })
+      preview: change2.preview?.(result) ?? /* @__PURE__ */ a4(Notice, { tone: "good", children: "The dry run succeeded." })
     };
   } catch (error) {
     return { values, problem: failureOf(error).message };
@@ -9604,7 +9604,7 @@ function ChangeDialog({ change: change2 }) {
       Input,
       {
         name: "confirm",
-        field: { label: `${change2.lasting ?? "This"} cannot be undone. Type \u201C${name}\u201D to go on` },
+        field: { label: `${change2.lasting ?? "This"} cannot be undone. Type \u201C${name}\u201D to confirm` },
         value: typedName,
         onChange: setTypedName
       }
@@ -9756,7 +9756,7 @@ function PagedTable({ load, ...table }) {
       {
         ...table,
         rows,
-        empty: nextPageToken ? /* @__PURE__ */ a4(Empty, { title: "Nothing on this page", children: "There may be more on the next one." }) : table.empty
+        empty: nextPageToken ? /* @__PURE__ */ a4(Empty, { title: "No results on this page", children: "The next page may have more." }) : table.empty
       }
     ),
     /* @__PURE__ */ a4(
@@ -9779,13 +9779,13 @@ function StatsTable({ noun, sort: firstSort = "name", load, empty, ...table }) {
     pageSize: PAGE_ROWS
   };
   const polled = usePoll((options) => load(page, options), [page]);
-  const unmatched = /* @__PURE__ */ a4(Empty, { title: `No ${noun} match`, children: "Try a shorter part of the name, or the page before." });
+  const unmatched = /* @__PURE__ */ a4(Empty, { title: `No ${noun} match`, children: "Try a shorter part of the name, or go to the previous page." });
   return /* @__PURE__ */ a4(Card, { children: [
     /* @__PURE__ */ a4("div", { class: "bar", children: [
       /* @__PURE__ */ a4(ParamInput, { name: "q", label: `Filter ${noun}`, isInstant: true }),
       polled.data && /* @__PURE__ */ a4("span", { class: "muted", children: [
         count(polled.data.totalCount),
-        " in all"
+        " total"
       ] })
     ] }),
     /* @__PURE__ */ a4(Loaded, { polled, children: ({ rows, total, totalCount, unanswered }) => /* @__PURE__ */ a4($, { children: [
@@ -9857,9 +9857,9 @@ function Keys({ users }) {
           Table,
           {
             rows: keys,
-            empty: /* @__PURE__ */ a4(Empty, { title: "No access keys", children: "RocketMQ clients need one instead of a password." }),
+            empty: /* @__PURE__ */ a4(Empty, { title: "No access keys", children: "RocketMQ clients authenticate with an access key instead of a password." }),
             columns: [
-              { title: "Id", style: "mono fill", cell: (it2) => it2.id },
+              { title: "ID", style: "mono fill", cell: (it2) => it2.id },
               { title: "User", cell: (it2) => it2.user },
               { title: "Created", style: "minor muted", cell: (it2) => ago(it2.createdAt) },
               { title: "", cell: (it2) => /* @__PURE__ */ a4(Action, { label: "Delete", subject: it2.id, onClick: () => deleteKey(it2.id) }) }
@@ -9877,7 +9877,7 @@ var OPERATIONS = new Map(OperationSchema.values.slice(1).map((it2) => [word(it2.
 function parseResource(text) {
   const [, kind, name = "", star] = text.trim().match(/^(\w+)(?::(.*?)(\*)?)?$/) ?? [];
   const type = ResourceTypeSchema.values.find((it2) => word(it2.localName) === kind)?.number;
-  if (!type) throw new Error(`Write a resource as ${RESOURCES}.`);
+  if (!type) throw new Error(`Enter a resource such as ${RESOURCES}.`);
   return create(ResourceSchema, { type, name, prefix: star !== void 0 });
 }
 function resourceText({ resource }) {
@@ -9892,11 +9892,14 @@ function addRule() {
     action: "Add",
     text: "Access is denied unless an ACL rule allows it, and deny rules override allow rules.",
     fields: {
-      subject: { label: "Who", hint: "A user, role:NAME, or * for all authenticated users.", isRequired: true },
+      subject: { label: "Principal", hint: "A user, role:NAME, or * for all authenticated users.", isRequired: true },
       effect: { label: "Effect", options: ["allow", "deny"] },
       operation: { label: "Operation", options: [...OPERATIONS.keys()], value: "read" },
       resource: { label: "Resource", hint: RESOURCES, isRequired: true },
-      host: { label: "Only from", hint: "An IP address or a network, such as 10.0.0.0/8. Empty: from anywhere." }
+      host: {
+        label: "Source address",
+        hint: "An IP address or a network, such as 10.0.0.0/8. Leave empty to match any address."
+      }
     },
     command: (it2) => mqctl("acl", it2.effect, it2.subject, it2.operation, it2.resource, flag("--host", it2.host)),
     run: ({ subject, effect: effect2, operation, resource, host }, validateOnly) => api.access.addRules({
@@ -9925,7 +9928,7 @@ function removeRule(rule) {
   });
 }
 var COLUMNS = [
-  { title: "Who", cell: (it2) => it2.subject },
+  { title: "Principal", cell: (it2) => it2.subject },
   {
     title: "Operation",
     style: "folds",
@@ -9979,7 +9982,7 @@ function Check({ users }) {
         class: "bar",
         onSubmit: onSubmit((field) => setParams({ resource: field("resource"), from: field("from").trim() })),
         children: [
-          "May",
+          "Check access for",
           /* @__PURE__ */ a4(ParamSelect, { name: "user", label: "User", value: user, options: users.map(({ name }) => [name, name]) }),
           /* @__PURE__ */ a4(
             ParamSelect,
@@ -9991,20 +9994,19 @@ function Check({ users }) {
             }
           ),
           /* @__PURE__ */ a4(ParamInput, { name: "resource", label: "Resource", class: "grows mono", placeholder: "topic:orders" }),
-          /* @__PURE__ */ a4(ParamInput, { name: "from", label: "From the IP address" }),
+          /* @__PURE__ */ a4(ParamInput, { name: "from", label: "Source IP address" }),
           /* @__PURE__ */ a4("button", { type: "submit", class: "primary", children: "Check" })
         ]
       }
     ),
     /* @__PURE__ */ a4(Loaded, { polled, children: (answer) => answer ? /* @__PURE__ */ a4($, { children: [
       /* @__PURE__ */ a4(Notice, { tone: answer.allowed ? "good" : "warn", children: [
-        answer.allowed ? "Yes" : "No",
-        ": ",
-        answer.rule ? "this rule decides." : "no rule allows it."
+        answer.allowed ? "Allowed" : "Denied",
+        answer.rule ? " by this rule:" : ": no rule matches the request."
       ] }),
       answer.rule && /* @__PURE__ */ a4(Table, { rows: [answer.rule], columns: COLUMNS })
-    ] }) : /* @__PURE__ */ a4(Empty, { title: "Which rule decides?", children: [
-      "Name a resource: ",
+    ] }) : /* @__PURE__ */ a4(Empty, { title: "Check which rule applies to a request", children: [
+      "Enter a resource such as ",
       RESOURCES,
       "."
     ] }) })
@@ -10024,7 +10026,7 @@ function createUser(hint) {
       password: {
         label: "Password",
         kind: "password",
-        hint: "At least 8 characters. Empty: the user logs in with a certificate or a token."
+        hint: "At least 8 characters. Leave empty if the user authenticates with a certificate or a token."
       },
       roles: { label: "Roles", hint }
     },
@@ -10046,7 +10048,11 @@ function editUser({ name, roles: before }, hint) {
     action: "Change",
     fields: {
       roles: { label: "Roles", value: before.join(", "), hint },
-      password: { label: "New password", kind: "password", hint: "Ends the user\u2019s sessions. Empty: unchanged." }
+      password: {
+        label: "New password",
+        kind: "password",
+        hint: "A new password ends the user\u2019s sessions. Leave empty to keep the current one."
+      }
     },
     command: ({ roles, password }) => mqctl(
       "user alter",
@@ -10084,9 +10090,9 @@ function setQuota(user, quota) {
   });
   const isRemoved = (values) => Object.values(values).every((value) => !value);
   propose({
-    title: user ? `Quota of ${user}` : "Default quota",
+    title: user ? `Quota for ${user}` : "Default quota",
     action: "Set",
-    text: "Per second and per broker; 0 means unlimited. Leave all empty to remove the quota.",
+    text: "Limits apply per second and per broker; 0 means unlimited. Leave all fields empty to remove the quota.",
     fields: {
       "bytes-in": field("Bytes in", quota?.bytesInPerSecond),
       "bytes-out": field("Bytes out", quota?.bytesOutPerSecond),
@@ -10123,7 +10129,7 @@ function rulesOf(subject) {
   return href(["access"], { tab: "rules", q: subject });
 }
 function Users({ access: { users, roles, defaultQuota } }) {
-  const hint = `Between commas, such as ${roles.slice(0, 8).map((it2) => it2.name).join(", ")}.`;
+  const hint = `A comma-separated list, such as ${roles.slice(0, 8).map((it2) => it2.name).join(", ")}.`;
   return /* @__PURE__ */ a4(Card, { children: [
     /* @__PURE__ */ a4("div", { class: "bar", children: [
       /* @__PURE__ */ a4(ParamInput, { name: "q", label: "Filter users", isInstant: true }),
@@ -10145,7 +10151,7 @@ function Users({ access: { users, roles, defaultQuota } }) {
           },
           { title: "Roles", cell: (it2) => it2.roles.map((role) => /* @__PURE__ */ a4(Badge, { children: role }, role)) },
           {
-            title: "Logs in with",
+            title: "Authentication",
             style: "minor muted",
             cell: (it2) => it2.hasPassword ? "password" : "certificate or token"
           },
@@ -10208,13 +10214,13 @@ function Roles({ access: { users, roles, rules } }) {
 var MODES = [3 /* ENFORCE */, 2 /* OBSERVE */, 1 /* OPEN */];
 function setMode(present) {
   propose({
-    title: "Change the mode",
+    title: "Change the authorization mode",
     action: "Change",
     text: "With enforce, requests require authentication and an ACL rule. With observe, all requests are allowed, and the audit log records those that would be denied. With open, they are allowed and not recorded.",
     fields: { mode: { label: "Mode", options: MODES.map((mode) => word(Mode[mode])), value: word(Mode[present]) } },
     command: ({ mode }) => mqctl("auth", mode),
     run: ({ mode }, validateOnly) => api.access.setMode({ mode: MODES.find((it2) => word(Mode[it2]) === mode), validateOnly }),
-    done: () => "Changed the mode."
+    done: () => "Changed the authorization mode."
   });
 }
 function Administration() {
@@ -10234,8 +10240,8 @@ function Administration() {
 }
 function Access({ session: { user, roles, mode, enforced } }) {
   const isAdministrator = roles.includes("admin");
-  const outsider = user ? /* @__PURE__ */ a4(Empty, { title: "Only administrators manage access", children: [
-    "You are ",
+  const outsider = user ? /* @__PURE__ */ a4(Empty, { title: "Only administrators can manage access", children: [
+    "You are logged in as ",
     user,
     ", with ",
     roles.length > 0 ? `the roles ${roles.join(", ")}` : "no role",
@@ -10285,7 +10291,7 @@ function partitionName({ topicPartition }) {
   return `${topicPartition?.topic}/${topicPartition?.partition}`;
 }
 function Moves({ moves }) {
-  if (moves.length === 0) return /* @__PURE__ */ a4(Notice, { tone: "good", children: "No replica has to move." });
+  if (moves.length === 0) return /* @__PURE__ */ a4(Notice, { tone: "good", children: "No replicas need to be moved." });
   return /* @__PURE__ */ a4(Card, { children: /* @__PURE__ */ a4(
     Table,
     {
@@ -10302,7 +10308,7 @@ function Moves({ moves }) {
 }
 function move(status) {
   const ids = (text) => {
-    if (/[^\d,\s]/.test(text)) throw new Error("Enter a list of broker ids, such as 1, 2, 3.");
+    if (/[^\d,\s]/.test(text)) throw new Error("Enter a list of broker IDs, such as 1, 2, 3.");
     return (text.match(/\d+/g) ?? []).map(Number);
   };
   const value = status.partition?.replicas.filter((it2) => !it2.removing).map((it2) => it2.brokerId).join(", ");
@@ -10375,12 +10381,12 @@ function Partitions({
 }
 
 // src/pages/brokers.tsx
-var LEADERS = "leadership, before a restart";
+var LEADERS = "leadership only (for a restart)";
 function drain({ brokerId }) {
   propose({
     title: `Drain broker ${brokerId}`,
     action: "Drain",
-    fields: { what: { label: "Take away", options: [LEADERS, "all replicas"] } },
+    fields: { what: { label: "What to move", options: [LEADERS, "all replicas"] } },
     command: ({ what }) => mqctl("cluster drain", brokerId, flag("--leaders-only", what === LEADERS)),
     run: ({ what }, validateOnly) => api.cluster.drainBroker({ brokerId, leadersOnly: what === LEADERS, validateOnly }),
     preview: Moves,
@@ -10391,7 +10397,7 @@ function undrain({ brokerId }) {
   propose({
     title: `Undrain broker ${brokerId}`,
     action: "Undrain",
-    text: "It leads and takes new replicas again. Replicas that were moved away return with a rebalance.",
+    text: "The broker can lead partitions and receive new replicas again. To move replicas back to it, rebalance the cluster.",
     command: () => mqctl("cluster undrain", brokerId),
     run: (_6, validateOnly) => api.cluster.undrainBroker({ brokerId, validateOnly }),
     done: () => `Broker ${brokerId} is no longer drained.`
@@ -10405,7 +10411,7 @@ function rebalance() {
     command: () => mqctl("cluster rebalance"),
     run: (_6, validateOnly) => api.cluster.rebalance({ validateOnly }),
     preview: Moves,
-    done: ({ moves }) => `Began ${counted(moves.length, "move")}.`
+    done: ({ moves }) => `Started ${counted(moves.length, "partition move")}.`
   });
 }
 function Disk({ disk }) {
@@ -10431,7 +10437,7 @@ function Brokers() {
     Page,
     {
       title: "Brokers",
-      detail: polled.data && `As broker ${polled.data.brokerId} sees them \xB7 cluster level ${polled.data.level}`,
+      detail: polled.data && `Reported by broker ${polled.data.brokerId} \xB7 cluster level ${polled.data.level}`,
       actions: /* @__PURE__ */ a4(Action, { label: "Rebalance", onClick: rebalance }),
       children: [
         /* @__PURE__ */ a4(Card, { children: /* @__PURE__ */ a4(Loaded, { polled, children: ({ brokers, controllerLeaderId }) => /* @__PURE__ */ a4(
@@ -10469,7 +10475,7 @@ function Brokers() {
               { title: "Version", style: "minor muted", cell: (it2) => it2.version },
               { title: "Replicas", style: "number minor", cell: (it2) => count(it2.replicaCount) },
               { title: "Memory", style: "folds", cell: (it2) => /* @__PURE__ */ a4(Memory, { node: memoryOf(it2.brokerId) }) },
-              { title: "Logs", style: "number minor", cell: (it2) => bytes(it2.disk?.logBytes) },
+              { title: "Log size", style: "number minor", cell: (it2) => bytes(it2.disk?.logBytes) },
               { title: "Disk", style: "minor", cell: (it2) => it2.disk ? /* @__PURE__ */ a4(Disk, { disk: it2.disk }) : "unknown" },
               {
                 title: "",
@@ -10489,14 +10495,14 @@ function Brokers() {
           Partitions,
           {
             filter: { unhealthyOnly: true },
-            empty: /* @__PURE__ */ a4(Empty, { title: "None", children: "Every partition that you can see has a leader, and its replicas in sync." })
+            empty: /* @__PURE__ */ a4(Empty, { title: "None", children: "Every partition that you can see has a leader, and all its replicas are in sync." })
           }
         ) }),
-        /* @__PURE__ */ a4(Card, { title: "Moves", children: /* @__PURE__ */ a4(
+        /* @__PURE__ */ a4(Card, { title: "Partition moves", children: /* @__PURE__ */ a4(
           Partitions,
           {
             filter: { movingOnly: true },
-            empty: /* @__PURE__ */ a4(Empty, { title: "Nothing is being moved", children: "A drain or a rebalance shows its progress here." })
+            empty: /* @__PURE__ */ a4(Empty, { title: "No moves in progress", children: "A drain or a rebalance shows its progress here." })
           }
         ) })
       ]
@@ -10510,7 +10516,7 @@ function disconnect({ connectionId, protocol }) {
   propose({
     title: `Disconnect ${connectionId}`,
     action: "Disconnect",
-    text: `Most clients reconnect immediately.${isAmqp ? " This one\u2019s exclusive queues are deleted." : ""}`,
+    text: `Most clients reconnect immediately.${isAmqp ? " The exclusive queues of this connection are deleted." : ""}`,
     confirmName: isAmqp ? connectionId : void 0,
     fields: { reason: { label: "Reason", hint: "Logged, and sent to AMQP clients." } },
     command: ({ reason }) => mqctl("connection close", connectionId, flag("--reason", reason)),
@@ -10539,21 +10545,21 @@ function Connections() {
         }
       ),
       /* @__PURE__ */ a4(ParamInput, { name: "user", label: "User", isInstant: true }),
-      /* @__PURE__ */ a4(ParamInput, { name: "broker", label: "Broker id", isInstant: true })
+      /* @__PURE__ */ a4(ParamInput, { name: "broker", label: "Broker ID", isInstant: true })
     ] }),
     /* @__PURE__ */ a4(
       PagedTable,
       {
         rowKey: (it2) => it2.connectionId,
         load: (page, options) => api.cluster.listConnections({ ...page, filter }, options).then((it2) => ({ ...it2, rows: it2.connections })),
-        empty: /* @__PURE__ */ a4(Empty, { title: "No connections match", children: "Choose another protocol, or give the user\u2019s whole name." }),
+        empty: /* @__PURE__ */ a4(Empty, { title: "No connections match", children: "Choose another protocol, or enter the full user name." }),
         columns: [
           { title: "Client", style: "fill", cell: (it2) => it2.clientName || "\u2013" },
           { title: "User", cell: (it2) => it2.user },
           { title: "Protocol", style: "minor", cell: (it2) => /* @__PURE__ */ a4(Badge, { children: it2.protocol }) },
           { title: "Address", style: "mono minor", cell: (it2) => it2.clientAddress || "socket" },
           { title: "Broker", style: "number minor", cell: (it2) => it2.brokerId },
-          { title: "Open for", style: "number minor", cell: (it2) => duration(it2.ageMs) },
+          { title: "Age", style: "number minor", cell: (it2) => duration(it2.ageMs) },
           {
             title: "",
             cell: (it2) => /* @__PURE__ */ a4(Action, { label: "Disconnect", subject: it2.connectionId, onClick: () => disconnect(it2) })
@@ -10585,7 +10591,7 @@ function parsePosition(typed) {
   const [, date, clock = "00:00"] = dated.match(/^(\d{4}-\d\d-\d\d)(?:[ T](.+))?$/) ?? [];
   const ms = Date.parse(`${date}T${clock}`);
   if (!date || Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date))
-    throw new Error(`\u201C${typed}\u201D is no position. Write ${POSITIONS}.`);
+    throw new Error(`\u201C${typed}\u201D is not a valid position. Enter ${POSITIONS}.`);
   return atTime(ms);
 }
 function positionWord({ spec }) {
@@ -10611,7 +10617,7 @@ function Finding({ code, subject, message, severity, since }) {
       " ",
       /* @__PURE__ */ a4("code", { class: "muted", children: code }),
       since && /* @__PURE__ */ a4("span", { class: "muted", children: [
-        " \xB7 began ",
+        " \xB7 started ",
         ago(since)
       ] }),
       /* @__PURE__ */ a4("p", { children: message.split(/`([^`]+)`/).map((part, index) => index % 2 ? /* @__PURE__ */ a4("code", { children: part }, part) : part) })
@@ -15021,8 +15027,8 @@ var KINDS = {
     lines: [[1 /* RECORDS_IN */, ""]]
   },
   "Commit latency": { format: seconds, units: SECOND_UNITS, lines: [[4 /* COMMIT_SECONDS */, "p99"]] },
-  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[5 /* DISK_FREE_BYTES */, "least"]] },
-  Lag: { format: seconds, units: SECOND_UNITS, lines: [[6 /* LAG_SECONDS */, "highest"]] },
+  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[5 /* DISK_FREE_BYTES */, "minimum"]] },
+  Lag: { format: seconds, units: SECOND_UNITS, lines: [[6 /* LAG_SECONDS */, "maximum"]] },
   "Records behind": { format: compact, units: COUNT_UNITS, lines: [[7 /* LAG_RECORDS */, ""]] },
   "Queued records": {
     format: compact,
@@ -15038,7 +15044,7 @@ function SpanChoice() {
     ParamButtons,
     {
       name: "span",
-      label: "Time of the plots",
+      label: "Time range of the charts",
       options: [
         ["", "15 min"],
         ["3600", "1 h"],
@@ -15207,7 +15213,7 @@ var CHANGE_COLUMNS = [
 ];
 function effect({ fromOffset: from, toOffset: to }) {
   if (from < 0n || to < 0n || from === to) return "\u2013";
-  return to < from ? `reads ${count(from - to)} again` : /* @__PURE__ */ a4("span", { class: "notable", children: [
+  return to < from ? `rereads ${count(from - to)}` : /* @__PURE__ */ a4("span", { class: "notable", children: [
     "skips ",
     count(to - from)
   ] });
@@ -15224,7 +15230,7 @@ function seek(group, lags) {
     fields: {
       to: { label: "Position", value: "start", hint: POSITIONS, isRequired: true },
       topic: { label: "Topic", options: [ALL_TOPICS, ...new Set(known.map((it2) => it2.topic))] },
-      partition: { label: "Partition", kind: "number", hint: "Empty: all." }
+      partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." }
     },
     command: ({ to, topic, partition }) => mqctl(
       "group seek",
@@ -15238,7 +15244,7 @@ function seek(group, lags) {
       const chosen2 = known.filter(
         (it2) => [ALL_TOPICS, it2.topic].includes(topic) && (!partition || Number(partition) === it2.partition)
       );
-      if (chosen2.length === 0) throw new Error("The group reads no such partition.");
+      if (chosen2.length === 0) throw new Error("The group does not consume this partition.");
       return api.group.seekGroup({
         group,
         partitions: chosen2.map((topicPartition) => ({ topicPartition, spec })),
@@ -15258,7 +15264,7 @@ function undoSeek(group) {
     command: () => mqctl("group undo", group),
     run: (_6, validateOnly) => api.group.undoSeek({ group, validateOnly }),
     preview,
-    done: () => `${group} is back where it was.`
+    done: () => `Restored the previous offsets of ${group}.`
   });
 }
 function deleteGroup(group) {
@@ -15269,9 +15275,9 @@ function deleteGroup(group) {
     command: () => mqctl("group delete", group),
     run: (_6, validateOnly) => api.group.deleteGroup({ group, validateOnly }),
     preview: ({ offsets }) => /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
-      "Its positions in ",
+      "Its committed offsets in ",
       counted(offsets.length, "partition"),
-      " are lost, with their history."
+      " are deleted, including their history."
     ] }),
     done: () => `Deleted ${group}.`,
     after: () => go(["groups"])
@@ -15310,7 +15316,7 @@ function Lags({ lags }) {
         { title: "Lag", style: "number", cell: (it2) => /* @__PURE__ */ a4(Lag, { ms: it2.lagMs }) },
         { title: "Records behind", style: "number", cell: (it2) => count(it2.lagRecords) },
         { title: "Committed", style: "number minor", cell: (it2) => committed(it2.committedOffset) },
-        { title: "End", style: "number minor", cell: (it2) => offset(it2.highWatermark) },
+        { title: "End offset", style: "number minor", cell: (it2) => offset(it2.highWatermark) },
         { title: "Last commit", style: "minor muted", cell: (it2) => ago(it2.committedAt) },
         { title: "Member", style: "mono minor muted", cell: (it2) => it2.memberId || "\u2013" }
       ]
@@ -15328,7 +15334,7 @@ function Members({ group, members }) {
         { title: "Client", cell: (it2) => it2.clientId },
         { title: "Address", style: "mono minor", cell: (it2) => it2.address },
         { title: "Partitions", style: "number minor", cell: (it2) => count(it2.assignment?.partitions.length ?? 0) },
-        { title: "Silent for", style: "number minor", cell: (it2) => duration(it2.silentMs) },
+        { title: "Idle time", style: "number minor", cell: (it2) => duration(it2.silentMs) },
         { title: "Joined", style: "minor muted", cell: (it2) => ago(it2.joinedAt) },
         {
           title: "",
@@ -15346,7 +15352,7 @@ function History({ group }) {
       empty: /* @__PURE__ */ a4(Empty, { title: "No history yet", children: "Commits and seeks appear here." }),
       columns: [
         ...CHANGE_COLUMNS,
-        { title: "By", cell: (it2) => it2.seek ? /* @__PURE__ */ a4(Badge, { tone: "warn", children: "seek" }) : /* @__PURE__ */ a4(Badge, { children: "commits" }) },
+        { title: "Source", cell: (it2) => it2.seek ? /* @__PURE__ */ a4(Badge, { tone: "warn", children: "seek" }) : /* @__PURE__ */ a4(Badge, { children: "commits" }) },
         { title: "Time", style: "mono minor muted", cell: (it2) => time(it2.committedAt) }
       ]
     }
@@ -15446,7 +15452,7 @@ function Login({ why, onSkip }) {
           /* @__PURE__ */ a4("p", { class: "muted", children: location.host })
         ] }),
         (problem ?? why) && /* @__PURE__ */ a4(Notice, { tone: "bad", children: problem ?? why }),
-        !isSecureContext && /* @__PURE__ */ a4(Notice, { tone: "warn", children: "This connection has no TLS, so others on the network can read the password." }),
+        !isSecureContext && /* @__PURE__ */ a4(Notice, { tone: "warn", children: "This connection does not use TLS, so others on the network can read the password." }),
         /* @__PURE__ */ a4("label", { class: "field", children: [
           "User",
           /* @__PURE__ */ a4("input", { name: "user", autocomplete: "username", autocapitalize: "none", required: true })
@@ -15476,7 +15482,8 @@ function toHex(bytes2, separator = "") {
 }
 function fromHex(text) {
   const digits = text.replace(/\s/g, "");
-  if (digits.length % 2 === 1 || /[^0-9a-f]/i.test(digits)) throw new Error("Hex needs pairs of the digits 0 to f.");
+  if (digits.length % 2 === 1 || /[^0-9a-f]/i.test(digits))
+    throw new Error("Hexadecimal input must consist of pairs of the digits 0 to 9 and a to f.");
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 function member(name, bytes2) {
@@ -15540,9 +15547,13 @@ function createTopic() {
     action: "Create",
     fields: {
       topic: { label: "Name", isRequired: true },
-      partitions: { label: "Partitions", kind: "number", hint: "Empty: the default." },
-      replicas: { label: "Replicas", kind: "number", hint: "Empty: the default." },
-      cleanup: { label: "Cleanup", options: ["delete", "compact", "acked"], hint: "By age, key, or acks." }
+      partitions: { label: "Partitions", kind: "number", hint: "Leave empty for the default." },
+      replicas: { label: "Replicas", kind: "number", hint: "Leave empty for the default." },
+      cleanup: {
+        label: "Cleanup policy",
+        options: ["delete", "compact", "acked"],
+        hint: "Removes records by age, by key or once acknowledged."
+      }
     },
     command: (it2) => mqctl(
       "topic create",
@@ -15600,7 +15611,7 @@ function Trash() {
     PagedTable,
     {
       load: (page, options) => api.admin.listTopics({ ...page, deleted: true }, options).then((it2) => ({ ...it2, rows: it2.topics })),
-      empty: /* @__PURE__ */ a4(Empty, { title: "The trash is empty", children: "A deleted topic waits here for a while, and can be restored." }),
+      empty: /* @__PURE__ */ a4(Empty, { title: "The trash is empty", children: "Deleted topics can be restored from here during their grace period." }),
       columns: [
         { title: "Topic", style: "fill", cell: (it2) => it2.name },
         { title: "Partitions", style: "number minor", cell: (it2) => count(it2.partitionCount) },
@@ -15641,7 +15652,7 @@ function Backups() {
   const status = usePoll((options) => api.backup.describeBackups({}, options), []).data;
   if (!status?.archiveId) return null;
   const { lastBackupAtMs, everyMs, waitingBytes, problems, onBrokerDisk } = status;
-  const sound = onBrokerDisk ? /* @__PURE__ */ a4(Badge, { tone: "warn", children: "on the broker\u2019s disk" }) : /* @__PURE__ */ a4(Badge, { tone: "good", children: "works" });
+  const sound = onBrokerDisk ? /* @__PURE__ */ a4(Badge, { tone: "warn", children: "on the broker\u2019s disk" }) : /* @__PURE__ */ a4(Badge, { tone: "good", children: "healthy" });
   return /* @__PURE__ */ a4(
     Tiles,
     {
@@ -15664,7 +15675,7 @@ function Standby() {
     {
       tiles: {
         Standby: work?.stuck ? /* @__PURE__ */ a4(Badge, { tone: "bad", children: "has problems" }) : sound,
-        "Lag behind the primary": lagMs === void 0 ? "first copy" : duration(lagMs),
+        "Lag behind the primary": lagMs === void 0 ? "initial sync" : duration(lagMs),
         "Applied backup": applied ? String(applied.number) : "none"
       }
     }
@@ -15682,7 +15693,7 @@ function Overview() {
   const link = (section, text, sort) => /* @__PURE__ */ a4("a", { href: href([section], { sort }), children: text });
   const isHidden = health.failure?.code === Code.PermissionDenied;
   return /* @__PURE__ */ a4(Page, { title: "Overview", actions: !isHidden && /* @__PURE__ */ a4(SpanChoice, {}), children: [
-    isHidden ? /* @__PURE__ */ a4(Notice, { tone: "plain", children: "This page shows what your ACLs let you see. Cluster health and charts require permission to describe the cluster." }) : /* @__PURE__ */ a4(Findings, { polled: health, allClear: "Healthy: the brokers report no problem." }),
+    isHidden ? /* @__PURE__ */ a4(Notice, { tone: "plain", children: "This page shows what your ACLs let you see. Cluster health and charts require permission to describe the cluster." }) : /* @__PURE__ */ a4(Findings, { polled: health, allClear: "Healthy: the brokers report no problems." }),
     /* @__PURE__ */ a4(
       Tiles,
       {
@@ -15708,7 +15719,7 @@ function Overview() {
           empty: /* @__PURE__ */ a4(NoTopics, {})
         }
       ) }) }),
-      /* @__PURE__ */ a4(Card, { title: "Groups furthest behind", actions: link("groups", "All groups"), children: /* @__PURE__ */ a4(Loaded, { polled: groups, children: ({ groups: groups2 }) => /* @__PURE__ */ a4(
+      /* @__PURE__ */ a4(Card, { title: "Groups with the most lag", actions: link("groups", "All groups"), children: /* @__PURE__ */ a4(Loaded, { polled: groups, children: ({ groups: groups2 }) => /* @__PURE__ */ a4(
         Table,
         {
           rows: groups2,
@@ -15768,7 +15779,13 @@ function Configs({ configs, kind, names: names2, alter }) {
     title: `Change ${key}`,
     action: "Change",
     text: documentation,
-    fields: { value: { label: "Value", value, hint: `Empty: the default${defaultValue && `, ${defaultValue}`}.` } },
+    fields: {
+      value: {
+        label: "Value",
+        value,
+        hint: `Leave empty to use the default${defaultValue && ` (${defaultValue})`}.`
+      }
+    },
     lacksDryRun: kind === "queue",
     confirmName: DELETING_KEYS.test(key) ? names2[0] : void 0,
     lasting: "A new value may delete records, which",
@@ -16328,7 +16345,7 @@ var DeadLetterSearch = class {
 // src/pages/queue_changes.ts
 function release(queue, row) {
   propose({
-    title: row ? `Release the lock of ${placeOf(row)}` : "Release all locks",
+    title: row ? `Release the lock on ${placeOf(row)}` : "Release all locks",
     action: "Release",
     text: "A released record is redelivered without counting an attempt. Its worker is not interrupted, so it may be processed twice.",
     confirmName: row ? void 0 : queue.topic,
@@ -16429,22 +16446,22 @@ var RELOAD_MS = 36e5;
 var STATES = {
   ready: {
     label: "Ready",
-    meaning: "Records that wait for a worker appear here.",
+    meaning: "Records that are waiting for a worker appear here.",
     columns: [{ title: "Timestamp", style: "mono minor muted", cell: (it2) => time(it2.record?.timestamp) }]
   },
   locked: {
     label: "Locked",
-    meaning: "Records that a worker holds appear here.",
-    columns: [{ title: "Held by", style: "minor", cell: (it2) => it2.holder || "a single pull" }]
+    meaning: "Records that have been delivered but not yet acknowledged appear here.",
+    columns: [{ title: "Held by", style: "minor", cell: (it2) => it2.holder || "a Pull API client" }]
   },
   parked: {
     label: "Parked",
-    meaning: "Records that are delayed, or wait for their next attempt, appear here.",
+    meaning: "Records that are delayed or waiting for a retry appear here.",
     columns: [{ title: "Due", style: "mono minor", cell: (it2) => time(it2.dueAt) }]
   },
   dead: {
     label: "Dead",
-    meaning: "Records that were rejected, have expired or have failed too often appear here.",
+    meaning: "Records that were rejected, have expired or have reached the delivery limit appear here.",
     columns: [
       {
         title: "Reason",
@@ -16455,7 +16472,7 @@ var STATES = {
           it2.deathReason
         ] })
       },
-      { title: "Died", style: "minor muted", cell: (it2) => ago(it2.diedAt) }
+      { title: "Dead-lettered", style: "minor muted", cell: (it2) => ago(it2.diedAt) }
     ]
   }
 };
@@ -16738,7 +16755,7 @@ var COLUMNS2 = [
   }
 ];
 function QueueList({ topic }) {
-  const empty = /* @__PURE__ */ a4(Empty, { title: "No queues yet", command: mqctl("consume", topic ?? "jobs", flag("--queue", "workers")), children: "A queue gives each record of a topic to one worker. It appears with its first worker." });
+  const empty = /* @__PURE__ */ a4(Empty, { title: "No queues yet", command: mqctl("consume", topic ?? "jobs", flag("--queue", "workers")), children: "A queue delivers each record of a topic to one worker. It is created when its first worker connects." });
   return /* @__PURE__ */ a4(
     StatsTable,
     {
@@ -16783,10 +16800,10 @@ function Consumers({ queue, partitions }) {
       rows: partitions.flatMap(({ partition, consumers }) => consumers.map((it2) => ({ ...it2, partition }))),
       empty: /* @__PURE__ */ a4(Empty, { title: "No consumers", command: mqctl("consume", queue.topic, flag("--queue", queue.group)), children: "Records wait until a worker connects." }),
       columns: [
-        { title: "Consumer", style: "fill", cell: (it2) => it2.label || "(single pulls)" },
+        { title: "Consumer", style: "fill", cell: (it2) => it2.label || "(Pull API clients)" },
         { title: "Partition", style: "number", cell: (it2) => it2.partition },
         { title: "Locked", style: "number", cell: (it2) => count(it2.lockedCount) },
-        { title: "State", style: "minor", cell: (it2) => it2.waiting ? "has room" : "full" }
+        { title: "State", style: "minor", cell: (it2) => it2.waiting ? "has capacity" : "at capacity" }
       ]
     }
   ) });
@@ -16806,7 +16823,7 @@ function Queue({ topic, group }) {
         /* @__PURE__ */ a4("a", { href: href(["topics", ownTopic(topic)]), children: "Show the topic" }),
         filter && /* @__PURE__ */ a4($, { children: [
           " ",
-          "\xB7 only ",
+          "\xB7 filter ",
           /* @__PURE__ */ a4("code", { children: filter })
         ] }),
         route2 && /* @__PURE__ */ a4(Route, { route: route2 })
@@ -16882,7 +16899,7 @@ function createExchange(virtualHost) {
       const request = { virtualHost, exchange: name, type, arguments: args, validateOnly };
       return { name, ...await api.exchange.declareExchange(request) };
     },
-    done: ({ name, created }) => created ? `Created the exchange ${name}.` : `The exchange ${name} exists already.`,
+    done: ({ name, created }) => created ? `Created the exchange ${name}.` : `The exchange ${name} already exists.`,
     after: ({ name }) => setParams({ exchange: name })
   });
 }
@@ -16890,7 +16907,7 @@ function deleteExchange(virtualHost, exchange) {
   propose({
     title: `Delete ${exchange}`,
     action: "Delete",
-    text: "Its bindings are deleted with it. Its queues stay.",
+    text: "Its bindings are deleted with it. The bound queues are not deleted.",
     confirmName: exchange,
     lacksDryRun: true,
     command: () => mqctl("exchange delete", exchange, hostFlag(virtualHost)),
@@ -16910,7 +16927,7 @@ function declareQueue(virtualHost) {
       return { name, ...await api.exchange.declareQueue(request) };
     },
     preview: ({ name, adoptedTopic }) => adoptedTopic ? `The topic ${name} exists, and the queue will deliver its records.` : void 0,
-    done: ({ name, created }) => created ? `Created the queue ${name}.` : `The queue ${name} exists already.`
+    done: ({ name, created }) => created ? `Created the queue ${name}.` : `The queue ${name} already exists.`
   });
 }
 function setBinding(virtualHost, source, known) {
@@ -16918,9 +16935,13 @@ function setBinding(virtualHost, source, known) {
   propose({
     title: remove2 ? `Unbind from ${source}` : `Bind to ${source}`,
     action: remove2 ? "Unbind" : "Bind",
-    text: known?.arguments ? `Give the binding\u2019s arguments as JSON. They are ${known.arguments}` : void 0,
+    text: known?.arguments ? `Enter the binding\u2019s arguments as JSON. Its current arguments are ${known.arguments}` : void 0,
     fields: {
-      kind: { label: "To", options: ["queue", "exchange"], value: known?.toExchange ? "exchange" : "queue" },
+      kind: {
+        label: "Destination type",
+        options: ["queue", "exchange"],
+        value: known?.toExchange ? "exchange" : "queue"
+      },
       destination: { label: "Name", isRequired: true, value: known?.destination },
       key: { label: "Routing key", value: known?.routingKey },
       args: { ...argumentsField('{"format": "pdf"}'), isRequired: Boolean(known?.arguments) }
@@ -19020,7 +19041,7 @@ function createHost() {
     run: async ({ name, description, type }, validateOnly) => {
       const virtualHost = { name, description, defaultQueueType: type };
       const { created } = await api.exchange.setVirtualHost({ virtualHost, validateOnly });
-      if (validateOnly && !created) throw new Error(`The virtual host ${name} exists already.`);
+      if (validateOnly && !created) throw new Error(`The virtual host ${name} already exists.`);
       return name;
     },
     done: (name) => `Created the virtual host ${name}.`,
@@ -19051,7 +19072,7 @@ function setPolicy(virtualHost, known) {
     fields: {
       name: { label: "Name", isRequired: true, value: known?.name },
       pattern: { label: "Pattern", hint: "A regular expression, such as ^orders", value: known?.pattern },
-      applyTo: { label: "For", options: TARGETS, value: known?.applyTo },
+      applyTo: { label: "Applies to", options: TARGETS, value: known?.applyTo },
       priority: { label: "Priority", value: String(known?.priority ?? 0), isRequired: true },
       definition: {
         label: "Definition",
@@ -19071,17 +19092,18 @@ function setPolicy(virtualHost, known) {
       return api.exchange.setPolicy({ policy: { ...texts, virtualHost, priority: BigInt(priority) }, validateOnly });
     },
     preview: ({ queueCount }) => /* @__PURE__ */ a4(Notice, { tone: "good", children: [
+      "The policy would apply to ",
       counted(queueCount, "queue"),
-      " would follow it."
+      "."
     ] }),
-    done: ({ queueCount }) => `Set the policy, for ${counted(queueCount, "queue")} so far.`
+    done: ({ queueCount }) => `Set the policy. It currently applies to ${counted(queueCount, "queue")}.`
   });
 }
 function deletePolicy({ virtualHost, name }) {
   propose({
     title: `Delete ${name}`,
     action: "Delete",
-    text: "Its queues and exchanges follow the next policy that matches them, or only their own arguments.",
+    text: "Its queues and exchanges fall back to the next matching policy, or to their own arguments if there is none.",
     command: () => mqctl("policy delete", name, hostFlag(virtualHost)),
     run: (_6, validateOnly) => api.exchange.deletePolicy({ virtualHost, name, validateOnly }),
     done: () => `Deleted the policy ${name}.`
@@ -19090,7 +19112,7 @@ function deletePolicy({ virtualHost, name }) {
 var COLUMNS3 = [
   { title: "Policy", cell: (it2) => it2.name },
   { title: "Pattern", style: "mono", cell: (it2) => it2.pattern },
-  { title: "For", style: "minor", cell: (it2) => it2.applyTo },
+  { title: "Applies to", style: "minor", cell: (it2) => it2.applyTo },
   { title: "Priority", style: "number minor", cell: (it2) => String(it2.priority) },
   { title: "Definition", style: "mono fill", cell: (it2) => it2.definition },
   {
@@ -19106,7 +19128,7 @@ function Policies({ host }) {
     PagedTable,
     {
       columns: COLUMNS3,
-      empty: /* @__PURE__ */ a4(Empty, { title: "No policies yet", children: "A policy gives arguments to all queues whose names match." }),
+      empty: /* @__PURE__ */ a4(Empty, { title: "No policies yet", children: "A policy applies arguments to all queues whose names match its pattern." }),
       load: (page, options) => api.exchange.listPolicies({ ...page, virtualHost: host }, options).then((it2) => ({ ...it2, rows: it2.policies }))
     }
   ) });
@@ -19190,7 +19212,7 @@ var COLUMNS4 = [
     ] })
   },
   {
-    title: "When",
+    title: "Condition",
     style: "mono fill",
     cell: (it2) => it2.kind === "binding" ? it2.label || "\u2013" : /* @__PURE__ */ a4(Badge, { children: it2.kind })
   }
@@ -19513,7 +19535,7 @@ function Histogram({ selection }) {
       "div",
       {
         role: "img",
-        "aria-label": "Records by the time at which they were appended",
+        "aria-label": "Records by append time",
         onPointerDown: (event) => {
           event.currentTarget.setPointerCapture(event.pointerId);
           setPointer([indexOf(event), indexOf(event)]);
@@ -19542,7 +19564,7 @@ function Histogram({ selection }) {
           "record"
         ),
         " ",
-        "\xB7 drag to select a time"
+        "\xB7 drag to select a time range"
       ] }),
       /* @__PURE__ */ a4("span", { children: localTime(until).slice(0, 19) })
     ] })
@@ -19551,7 +19573,7 @@ function Histogram({ selection }) {
 
 // src/records/produce.ts
 var [TEXT, HEX] = ["text", "hex"];
-var [EMPTY, NULL] = ["an empty value", "null, a tombstone"];
+var [EMPTY, NULL] = ["zero-length value", "null (tombstone)"];
 function toForm({ key, value, headers }) {
   const fits = (bytes2, changed) => !bytes2 || asText(bytes2)?.search(changed) === -1;
   const isText = fits(value, /\r/) && [key, ...headers.map((header) => header.value)].every((bytes2) => fits(bytes2, /[\r\n]/));
@@ -19592,10 +19614,10 @@ function produce({ name, topicId }, after, copied = create(RecordSchema, { value
     fields: {
       key: { label: "Key", value: first.key },
       value: { label: "Value", kind: "lines", value: first.value },
-      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value on each line." },
-      partition: { label: "Partition", kind: "number", hint: "Empty: by the key." },
-      encoding: { label: "Written as", options: [TEXT, HEX], value: first.encoding },
-      blank: { label: "Blank means", options: [EMPTY, NULL], value: first.blank }
+      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value pair per line." },
+      partition: { label: "Partition", kind: "number", hint: "Leave empty to partition by key." },
+      encoding: { label: "Input encoding", options: [TEXT, HEX], value: first.encoding },
+      blank: { label: "Send an empty value as", options: [EMPTY, NULL], value: first.blank }
     },
     command: (form) => `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,
     run: (form) => api.producer.produce({
@@ -19712,10 +19734,10 @@ function Toolbar({ selection: { topic, isLive, at: at2 }, reload }) {
       ParamSelect,
       {
         name: "clock",
-        label: "Which time",
+        label: "Timestamp type",
         options: [
-          ["", "Time of appending"],
-          ["record", "Record\u2019s timestamp"]
+          ["", "Append time"],
+          ["record", "Record timestamp"]
         ]
       }
     ),
@@ -19782,7 +19804,7 @@ function Progress2({ reading, selection: { isLive, filter, at: at2 } }) {
     at2 ? "oldest" : "newest",
     " first",
     filter && ` \xB7 scanned ${counted(scannedRecords, "record")} (${bytes(scannedBytes)})`,
-    skipped && ` \xB7 ${skipped} deleted meanwhile`
+    skipped && ` \xB7 ${skipped} deleted during the search`
   ] });
 }
 function Nothing({
@@ -19791,10 +19813,9 @@ function Nothing({
 }) {
   const { status, failure, last } = reader.reading.value;
   if (failure) return /* @__PURE__ */ a4(Failed, { failure, onRetry: () => reader.start() });
-  if (isLive) return /* @__PURE__ */ a4(Empty, { title: "Waiting for records", children: "New ones appear here as they are written." });
+  if (isLive) return /* @__PURE__ */ a4(Empty, { title: "Waiting for records", children: "New records appear here as they are written." });
   if (status === "running") return /* @__PURE__ */ a4(Loading, {});
-  if (status === "stopped")
-    return /* @__PURE__ */ a4(Empty, { title: "Nothing found so far", children: "Resume continues from where the search stopped." });
+  if (status === "stopped") return /* @__PURE__ */ a4(Empty, { title: "No matches so far", children: "Press Resume to continue the search." });
   if (filter)
     return /* @__PURE__ */ a4(Empty, { title: "No records match", children: [
       "All terms must match, including case. ",
@@ -19802,8 +19823,8 @@ function Nothing({
       " ignores case."
     ] });
   if (range || at2 || last?.remaining.some((range2) => range2.fromOffset > 0n || range2.toOffset))
-    return /* @__PURE__ */ a4(Empty, { title: "No records here", children: "Look at older or newer ones, or turn on Live." });
-  return /* @__PURE__ */ a4(Empty, { title: "No records yet", command: mqctl("produce", topic.name, "hello"), children: "Press Produce, or write one from a terminal." });
+    return /* @__PURE__ */ a4(Empty, { title: "No records in this range", children: "Press Older or Newer, or turn on Live." });
+  return /* @__PURE__ */ a4(Empty, { title: "No records yet", command: mqctl("produce", topic.name, "hello"), children: "Press Produce, or produce a record from a terminal." });
 }
 function Matches({ reader, selection }) {
   const reading = reader.reading.value;
@@ -19858,7 +19879,7 @@ function Matches({ reader, selection }) {
     failure && matches.length > 0 && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
       failure.message,
       " ",
-      status === "running" && "Trying again."
+      status === "running" && "Retrying."
     ] }),
     /* @__PURE__ */ a4(
       Table,
@@ -19917,7 +19938,7 @@ function trim({ name, topicId, partitionCount }) {
     confirmName: name,
     fields: {
       to: { label: "Delete all records before", hint: POSITIONS, isRequired: true },
-      partition: { label: "Partition", kind: "number", hint: "Empty: all." }
+      partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." }
     },
     command: ({ to, partition }) => mqctl("topic trim", name, flag("--to", positionWord(parsePosition(to))), flag("--partition", partition)),
     run: async ({ to, partition }, validateOnly) => {
@@ -19932,7 +19953,7 @@ function trim({ name, topicId, partitionCount }) {
         pageRows: 6,
         columns: [
           { title: "Partition", cell: (it2) => it2.topicPartition?.partition },
-          { title: "Will begin at", style: "number", cell: (it2) => offset(it2.logStartOffset) }
+          { title: "New start offset", style: "number", cell: (it2) => offset(it2.logStartOffset) }
         ]
       }
     ) }),
@@ -20024,11 +20045,11 @@ function abort({ transactionalId }) {
     title: `Abort ${transactionalId}`,
     action: "Abort",
     confirmName: transactionalId,
-    text: "Its records are never read as committed, and its producer is fenced.",
+    text: "Its records are never returned to read-committed consumers, and its producer is fenced.",
     command: () => mqctl("transaction abort", transactionalId),
     run: (_6, validateOnly) => api.transaction.abortTransaction({ transactionalId, validateOnly }),
     preview: ({ transaction }) => transaction && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
-      "It began ",
+      "It started ",
       ago(transaction.beginTime),
       ", and has ",
       counted(transaction.partitions.length, "partition"),
@@ -20059,15 +20080,15 @@ function Transactions() {
       {
         rowKey: (it2) => it2.transactionalId,
         load: (page, options) => api.transaction.listTransactions({ ...page, unfinishedOnly }, options).then((it2) => ({ ...it2, rows: it2.transactions })),
-        empty: /* @__PURE__ */ a4(Empty, { title: unfinishedOnly ? "No transaction is unfinished" : "No transactions yet", children: [
+        empty: /* @__PURE__ */ a4(Empty, { title: unfinishedOnly ? "No unfinished transactions" : "No transactions yet", children: [
           "Kafka producers appear here when they set ",
           /* @__PURE__ */ a4("code", { children: "transactional.id" }),
           "."
         ] }),
         columns: [
-          { title: "Transactional id", style: "fill", cell: (it2) => it2.transactionalId },
+          { title: "Transactional ID", style: "fill", cell: (it2) => it2.transactionalId },
           { title: "State", cell: (it2) => /* @__PURE__ */ a4(Badge, { tone: TONES2[it2.state], children: word(TransactionState[it2.state]) }) },
-          { title: "Began", style: "minor", cell: (it2) => ago(it2.beginTime) },
+          { title: "Started", style: "minor", cell: (it2) => ago(it2.beginTime) },
           { title: "Timeout", style: "number minor", cell: (it2) => duration(it2.timeoutMs) },
           { title: "Producer", style: "minor muted", cell: (it2) => `${it2.producerId}, epoch ${it2.producerEpoch}` },
           {
@@ -20113,7 +20134,7 @@ function Session() {
     /* @__PURE__ */ a4("main", { children: [
       failure && /* @__PURE__ */ a4(Notice, { tone: "bad", children: [
         failure.message,
-        " This page is out of date, and is retrying. Every broker serves the console."
+        " This page is out of date. The console is retrying; you can also open it on another broker."
       ] }),
       /* @__PURE__ */ a4($, { children: /* @__PURE__ */ a4(View, { session: session2 }) }, href(route.value.path))
     ] }),
@@ -20144,7 +20165,7 @@ function Sidebar({ session, onLogin }) {
       /* @__PURE__ */ a4("span", { class: "clipped", children: session.user || (session.mode === 1 /* OPEN */ ? "Open access" : "Guest") }),
       token.value && /* @__PURE__ */ a4("button", { type: "button", class: "quiet", onClick: () => setToken(null), children: "Log out" }),
       !session.user && /* @__PURE__ */ a4("button", { type: "button", class: "quiet", onClick: onLogin, children: "Log in" }),
-      /* @__PURE__ */ a4("button", { type: "button", class: "quiet", "aria-label": "Switch between light and dark", onClick: toggleTheme, children: /* @__PURE__ */ a4(Icon, { name: "Theme" }) })
+      /* @__PURE__ */ a4("button", { type: "button", class: "quiet", "aria-label": "Switch between the light and dark themes", onClick: toggleTheme, children: /* @__PURE__ */ a4(Icon, { name: "Theme" }) })
     ] })
   ] });
 }
@@ -20177,7 +20198,7 @@ function View({ session }) {
     case "access":
       return /* @__PURE__ */ a4(Access, { session });
     default:
-      return /* @__PURE__ */ a4(Page, { title: "No such page", children: /* @__PURE__ */ a4(Empty, { title: "This address leads nowhere", children: /* @__PURE__ */ a4("a", { href: "#/", children: "Go to the overview" }) }) });
+      return /* @__PURE__ */ a4(Page, { title: "Page not found", children: /* @__PURE__ */ a4(Empty, { title: "The console has no page at this URL", children: /* @__PURE__ */ a4("a", { href: "#/", children: "Go to the overview" }) }) });
   }
 }
 

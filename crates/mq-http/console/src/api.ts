@@ -86,7 +86,7 @@ export function failureOf(error: unknown): Failure {
   if (!(error instanceof ConnectError))
     return { message: error instanceof Error ? error.message : String(error), isUnanswered: false };
   const isUnanswered = !error.metadata.has("mq-reason") && error.code !== Code.PermissionDenied;
-  return { message: isUnanswered ? "The broker does not answer." : error.rawMessage, code: error.code, isUnanswered };
+  return { message: isUnanswered ? "The broker is not responding." : error.rawMessage, code: error.code, isUnanswered };
 }
 
 /** The items of a response, unless one has failed. */

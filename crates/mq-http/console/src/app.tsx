@@ -64,7 +64,8 @@ function Session(): VNode {
           <main>
             {failure && (
               <Notice tone="bad">
-                {failure.message} This page is out of date, and is retrying. Every broker serves the console.
+                {failure.message} This page is out of date. The console is retrying; you can also open it on another
+                broker.
               </Notice>
             )}
             <Fragment key={href(route.value.path)}>
@@ -110,7 +111,7 @@ function Sidebar({ session, onLogin }: { session: DescribeSessionResponse; onLog
             Log in
           </button>
         )}
-        <button type="button" class="quiet" aria-label="Switch between light and dark" onClick={toggleTheme}>
+        <button type="button" class="quiet" aria-label="Switch between the light and dark themes" onClick={toggleTheme}>
           <Icon name="Theme" />
         </button>
       </div>
@@ -146,8 +147,8 @@ function View({ session }: { session: DescribeSessionResponse }): VNode {
       return <Access session={session} />;
     default:
       return (
-        <Page title="No such page">
-          <Empty title="This address leads nowhere">
+        <Page title="Page not found">
+          <Empty title="The console has no page at this URL">
             <a href="#/">Go to the overview</a>
           </Empty>
         </Page>

@@ -38,7 +38,7 @@ async function discover(provider: Provider): Promise<oauth.AuthorizationServer> 
 
 /** Leaves the page for the provider's. */
 export async function beginLogin(provider: Provider): Promise<void> {
-  if (!isSecureContext) throw new Error("Single sign-on needs the console on https, or on localhost.");
+  if (!isSecureContext) throw new Error("Single sign-on requires HTTPS, unless the console is on localhost.");
   const pending: Pending = {
     provider,
     verifier: oauth.generateRandomCodeVerifier(),

@@ -28,7 +28,7 @@ export function parsePosition(typed: string): OffsetSpec {
   const ms = Date.parse(`${date}T${clock}`);
   // Date.parse takes the 31st of February for a day in March.
   if (!date || Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date))
-    throw new Error(`“${typed}” is no position. Write ${POSITIONS}.`);
+    throw new Error(`“${typed}” is not a valid position. Enter ${POSITIONS}.`);
   return atTime(ms);
 }
 

@@ -17,14 +17,14 @@ const MODES = [Mode.ENFORCE, Mode.OBSERVE, Mode.OPEN];
 
 function setMode(present: Mode): void {
   propose({
-    title: "Change the mode",
+    title: "Change the authorization mode",
     action: "Change",
     text: "With enforce, requests require authentication and an ACL rule. With observe, all requests are allowed, and the audit log records those that would be denied. With open, they are allowed and not recorded.",
     fields: { mode: { label: "Mode", options: MODES.map((mode) => word(Mode[mode])), value: word(Mode[present]) } },
     command: ({ mode }) => mqctl("auth", mode),
     run: ({ mode }, validateOnly) =>
       api.access.setMode({ mode: MODES.find((it) => word(Mode[it]) === mode), validateOnly }),
-    done: () => "Changed the mode.",
+    done: () => "Changed the authorization mode.",
   });
 }
 
@@ -50,9 +50,9 @@ function Administration(): VNode {
 export function Access({ session: { user, roles, mode, enforced } }: { session: DescribeSessionResponse }): VNode {
   const isAdministrator = roles.includes("admin");
   const outsider = user ? (
-    <Empty title="Only administrators manage access">
-      You are {user}, with {roles.length > 0 ? `the roles ${roles.join(", ")}` : "no role"}. Ask an administrator for
-      the permissions that you need.
+    <Empty title="Only administrators can manage access">
+      You are logged in as {user}, with {roles.length > 0 ? `the roles ${roles.join(", ")}` : "no role"}. Ask an
+      administrator for the permissions that you need.
     </Empty>
   ) : (
     <Empty

@@ -14,13 +14,13 @@ import { Table } from "../ui/table";
 import { Memory, useBrokerMemory } from "./broker_memory";
 import { Moves, Partitions } from "./partitions";
 
-const LEADERS = "leadership, before a restart";
+const LEADERS = "leadership only (for a restart)";
 
 function drain({ brokerId }: Broker): void {
   propose({
     title: `Drain broker ${brokerId}`,
     action: "Drain",
-    fields: { what: { label: "Take away", options: [LEADERS, "all replicas"] } },
+    fields: { what: { label: "What to move", options: [LEADERS, "all replicas"] } },
     command: ({ what }) => mqctl("cluster drain", brokerId, flag("--leaders-only", what === LEADERS)),
     run: ({ what }, validateOnly) => api.cluster.drainBroker({ brokerId, leadersOnly: what === LEADERS, validateOnly }),
     preview: Moves,
@@ -32,7 +32,7 @@ function undrain({ brokerId }: Broker): void {
   propose({
     title: `Undrain broker ${brokerId}`,
     action: "Undrain",
-    text: "It leads and takes new replicas again. Replicas that were moved away return with a rebalance.",
+    text: "The broker can lead partitions and receive new replicas again. To move replicas back to it, rebalance the cluster.",
     command: () => mqctl("cluster undrain", brokerId),
     run: (_, validateOnly) => api.cluster.undrainBroker({ brokerId, validateOnly }),
     done: () => `Broker ${brokerId} is no longer drained.`,
@@ -47,7 +47,7 @@ function rebalance(): void {
     command: () => mqctl("cluster rebalance"),
     run: (_, validateOnly) => api.cluster.rebalance({ validateOnly }),
     preview: Moves,
-    done: ({ moves }) => `Began ${counted(moves.length, "move")}.`,
+    done: ({ moves }) => `Started ${counted(moves.length, "partition move")}.`,
   });
 }
 
@@ -71,7 +71,7 @@ export function Brokers(): VNode {
   return (
     <Page
       title="Brokers"
-      detail={polled.data && `As broker ${polled.data.brokerId} sees them · cluster level ${polled.data.level}`}
+      detail={polled.data && `Reported by broker ${polled.data.brokerId} · cluster level ${polled.data.level}`}
       actions={<Action label="Rebalance" onClick={rebalance} />}
     >
       <Card>
@@ -116,7 +116,7 @@ export function Brokers(): VNode {
                 { title: "Version", style: "minor muted", cell: (it) => it.version },
                 { title: "Replicas", style: "number minor", cell: (it) => count(it.replicaCount) },
                 { title: "Memory", style: "folds", cell: (it) => <Memory node={memoryOf(it.brokerId)} /> },
-                { title: "Logs", style: "number minor", cell: (it) => bytes(it.disk?.logBytes) },
+                { title: "Log size", style: "number minor", cell: (it) => bytes(it.disk?.logBytes) },
                 { title: "Disk", style: "minor", cell: (it) => (it.disk ? <Disk disk={it.disk} /> : "unknown") },
                 {
                   title: "",
@@ -136,13 +136,15 @@ export function Brokers(): VNode {
       <Card title="Partitions at risk">
         <Partitions
           filter={{ unhealthyOnly: true }}
-          empty={<Empty title="None">Every partition that you can see has a leader, and its replicas in sync.</Empty>}
+          empty={
+            <Empty title="None">Every partition that you can see has a leader, and all its replicas are in sync.</Empty>
+          }
         />
       </Card>
-      <Card title="Moves">
+      <Card title="Partition moves">
         <Partitions
           filter={{ movingOnly: true }}
-          empty={<Empty title="Nothing is being moved">A drain or a rebalance shows its progress here.</Empty>}
+          empty={<Empty title="No moves in progress">A drain or a rebalance shows its progress here.</Empty>}
         />
       </Card>
     </Page>

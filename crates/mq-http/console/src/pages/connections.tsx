@@ -17,7 +17,7 @@ function disconnect({ connectionId, protocol }: ClientConnection): void {
   propose({
     title: `Disconnect ${connectionId}`,
     action: "Disconnect",
-    text: `Most clients reconnect immediately.${isAmqp ? " This one’s exclusive queues are deleted." : ""}`,
+    text: `Most clients reconnect immediately.${isAmqp ? " The exclusive queues of this connection are deleted." : ""}`,
     confirmName: isAmqp ? connectionId : undefined,
     fields: { reason: { label: "Reason", hint: "Logged, and sent to AMQP clients." } },
     command: ({ reason }) => mqctl("connection close", connectionId, flag("--reason", reason)),
@@ -46,7 +46,7 @@ export function Connections(): VNode {
             ]}
           />
           <ParamInput name="user" label="User" isInstant />
-          <ParamInput name="broker" label="Broker id" isInstant />
+          <ParamInput name="broker" label="Broker ID" isInstant />
         </div>
         <PagedTable<ClientConnection>
           key={JSON.stringify(filter)}
@@ -54,14 +54,14 @@ export function Connections(): VNode {
           load={(page, options) =>
             api.cluster.listConnections({ ...page, filter }, options).then((it) => ({ ...it, rows: it.connections }))
           }
-          empty={<Empty title="No connections match">Choose another protocol, or give the user’s whole name.</Empty>}
+          empty={<Empty title="No connections match">Choose another protocol, or enter the full user name.</Empty>}
           columns={[
             { title: "Client", style: "fill", cell: (it) => it.clientName || "–" },
             { title: "User", cell: (it) => it.user },
             { title: "Protocol", style: "minor", cell: (it) => <Badge>{it.protocol}</Badge> },
             { title: "Address", style: "mono minor", cell: (it) => it.clientAddress || "socket" },
             { title: "Broker", style: "number minor", cell: (it) => it.brokerId },
-            { title: "Open for", style: "number minor", cell: (it) => duration(it.ageMs) },
+            { title: "Age", style: "number minor", cell: (it) => duration(it.ageMs) },
             {
               title: "",
               cell: (it) => <Action label="Disconnect" subject={it.connectionId} onClick={() => disconnect(it)} />,

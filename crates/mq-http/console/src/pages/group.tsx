@@ -31,7 +31,7 @@ const CHANGE_COLUMNS: Column<OffsetChange>[] = [
 
 function effect({ fromOffset: from, toOffset: to }: OffsetChange): VNode | string {
   if (from < 0n || to < 0n || from === to) return "–";
-  return to < from ? `reads ${count(from - to)} again` : <span class="notable">skips {count(to - from)}</span>;
+  return to < from ? `rereads ${count(from - to)}` : <span class="notable">skips {count(to - from)}</span>;
 }
 
 function preview({ changes }: { changes: OffsetChange[] }): VNode {
@@ -51,7 +51,7 @@ function seek(group: string, lags: GroupLag[]): void {
     fields: {
       to: { label: "Position", value: "start", hint: POSITIONS, isRequired: true },
       topic: { label: "Topic", options: [ALL_TOPICS, ...new Set(known.map((it) => it.topic))] },
-      partition: { label: "Partition", kind: "number", hint: "Empty: all." },
+      partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." },
     },
     command: ({ to, topic, partition }) =>
       mqctl(
@@ -66,7 +66,7 @@ function seek(group: string, lags: GroupLag[]): void {
       const chosen = known.filter(
         (it) => [ALL_TOPICS, it.topic].includes(topic) && (!partition || Number(partition) === it.partition),
       );
-      if (chosen.length === 0) throw new Error("The group reads no such partition.");
+      if (chosen.length === 0) throw new Error("The group does not consume this partition.");
       return api.group.seekGroup({
         group,
         partitions: chosen.map((topicPartition) => ({ topicPartition, spec })),
@@ -87,7 +87,7 @@ function undoSeek(group: string): void {
     command: () => mqctl("group undo", group),
     run: (_, validateOnly) => api.group.undoSeek({ group, validateOnly }),
     preview,
-    done: () => `${group} is back where it was.`,
+    done: () => `Restored the previous offsets of ${group}.`,
   });
 }
 
@@ -99,7 +99,9 @@ function deleteGroup(group: string): void {
     command: () => mqctl("group delete", group),
     run: (_, validateOnly) => api.group.deleteGroup({ group, validateOnly }),
     preview: ({ offsets }) => (
-      <Notice tone="warn">Its positions in {counted(offsets.length, "partition")} are lost, with their history.</Notice>
+      <Notice tone="warn">
+        Its committed offsets in {counted(offsets.length, "partition")} are deleted, including their history.
+      </Notice>
     ),
     done: () => `Deleted ${group}.`,
     after: () => go(["groups"]),
@@ -144,7 +146,7 @@ function Lags({ lags }: { lags: GroupLag[] }): VNode {
           { title: "Lag", style: "number", cell: (it) => <Lag ms={it.lagMs} /> },
           { title: "Records behind", style: "number", cell: (it) => count(it.lagRecords) },
           { title: "Committed", style: "number minor", cell: (it) => committed(it.committedOffset) },
-          { title: "End", style: "number minor", cell: (it) => offset(it.highWatermark) },
+          { title: "End offset", style: "number minor", cell: (it) => offset(it.highWatermark) },
           { title: "Last commit", style: "minor muted", cell: (it) => ago(it.committedAt) },
           { title: "Member", style: "mono minor muted", cell: (it) => it.memberId || "–" },
         ]}
@@ -164,7 +166,7 @@ function Members({ group, members }: { group: string; members: GroupMember[] }):
           { title: "Client", cell: (it) => it.clientId },
           { title: "Address", style: "mono minor", cell: (it) => it.address },
           { title: "Partitions", style: "number minor", cell: (it) => count(it.assignment?.partitions.length ?? 0) },
-          { title: "Silent for", style: "number minor", cell: (it) => duration(it.silentMs) },
+          { title: "Idle time", style: "number minor", cell: (it) => duration(it.silentMs) },
           { title: "Joined", style: "minor muted", cell: (it) => ago(it.joinedAt) },
           {
             title: "",
@@ -186,7 +188,7 @@ function History({ group }: { group: string }): VNode {
         empty={<Empty title="No history yet">Commits and seeks appear here.</Empty>}
         columns={[
           ...CHANGE_COLUMNS,
-          { title: "By", cell: (it) => (it.seek ? <Badge tone="warn">seek</Badge> : <Badge>commits</Badge>) },
+          { title: "Source", cell: (it) => (it.seek ? <Badge tone="warn">seek</Badge> : <Badge>commits</Badge>) },
           { title: "Time", style: "mono minor muted", cell: (it) => time(it.committedAt) },
         ]}
       />

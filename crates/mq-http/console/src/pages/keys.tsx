@@ -55,9 +55,13 @@ export function Keys({ users }: { users: User[] }): VNode {
           {({ keys }) => (
             <Table
               rows={keys}
-              empty={<Empty title="No access keys">RocketMQ clients need one instead of a password.</Empty>}
+              empty={
+                <Empty title="No access keys">
+                  RocketMQ clients authenticate with an access key instead of a password.
+                </Empty>
+              }
               columns={[
-                { title: "Id", style: "mono fill", cell: (it) => it.id },
+                { title: "ID", style: "mono fill", cell: (it) => it.id },
                 { title: "User", cell: (it) => it.user },
                 { title: "Created", style: "minor muted", cell: (it) => ago(it.createdAt) },
                 { title: "", cell: (it) => <Action label="Delete" subject={it.id} onClick={() => deleteKey(it.id)} /> },

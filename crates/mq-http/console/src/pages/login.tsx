@@ -39,7 +39,7 @@ export function Login({ why, onSkip }: { why?: string; onSkip?: () => void }): V
         </div>
         {(problem ?? why) && <Notice tone="bad">{problem ?? why}</Notice>}
         {!isSecureContext && (
-          <Notice tone="warn">This connection has no TLS, so others on the network can read the password.</Notice>
+          <Notice tone="warn">This connection does not use TLS, so others on the network can read the password.</Notice>
         )}
         <label class="field">
           User

@@ -28,7 +28,7 @@ function Backups(): VNode | null {
   const status = usePoll((options) => api.backup.describeBackups({}, options), []).data;
   if (!status?.archiveId) return null;
   const { lastBackupAtMs, everyMs, waitingBytes, problems, onBrokerDisk } = status;
-  const sound = onBrokerDisk ? <Badge tone="warn">on the broker’s disk</Badge> : <Badge tone="good">works</Badge>;
+  const sound = onBrokerDisk ? <Badge tone="warn">on the broker’s disk</Badge> : <Badge tone="good">healthy</Badge>;
   return (
     <Tiles
       tiles={{
@@ -51,7 +51,7 @@ function Standby(): VNode | null {
     <Tiles
       tiles={{
         Standby: work?.stuck ? <Badge tone="bad">has problems</Badge> : sound,
-        "Lag behind the primary": lagMs === undefined ? "first copy" : duration(lagMs),
+        "Lag behind the primary": lagMs === undefined ? "initial sync" : duration(lagMs),
         "Applied backup": applied ? String(applied.number) : "none",
       }}
     />
@@ -77,7 +77,7 @@ export function Overview(): VNode {
           cluster.
         </Notice>
       ) : (
-        <Findings polled={health} allClear="Healthy: the brokers report no problem." />
+        <Findings polled={health} allClear="Healthy: the brokers report no problems." />
       )}
       <Tiles
         tiles={{
@@ -106,7 +106,7 @@ export function Overview(): VNode {
             )}
           </Loaded>
         </Card>
-        <Card title="Groups furthest behind" actions={link("groups", "All groups")}>
+        <Card title="Groups with the most lag" actions={link("groups", "All groups")}>
           <Loaded polled={groups}>
             {({ groups }) => (
               <Table

@@ -17,7 +17,7 @@ export function partitionName({ topicPartition }: { topicPartition?: TopicPartit
 }
 
 export function Moves({ moves }: { moves: PartitionMove[] }): VNode {
-  if (moves.length === 0) return <Notice tone="good">No replica has to move.</Notice>;
+  if (moves.length === 0) return <Notice tone="good">No replicas need to be moved.</Notice>;
   return (
     <Card>
       <Table
@@ -36,7 +36,7 @@ export function Moves({ moves }: { moves: PartitionMove[] }): VNode {
 
 function move(status: PartitionStatus): void {
   const ids = (text: string): number[] => {
-    if (/[^\d,\s]/.test(text)) throw new Error("Enter a list of broker ids, such as 1, 2, 3.");
+    if (/[^\d,\s]/.test(text)) throw new Error("Enter a list of broker IDs, such as 1, 2, 3.");
     return (text.match(/\d+/g) ?? []).map(Number);
   };
   const value = status.partition?.replicas

@@ -55,10 +55,10 @@ function Consumers({ queue, partitions }: { queue: QueueName; partitions: QueueP
           </Empty>
         }
         columns={[
-          { title: "Consumer", style: "fill", cell: (it) => it.label || "(single pulls)" },
+          { title: "Consumer", style: "fill", cell: (it) => it.label || "(Pull API clients)" },
           { title: "Partition", style: "number", cell: (it) => it.partition },
           { title: "Locked", style: "number", cell: (it) => count(it.lockedCount) },
-          { title: "State", style: "minor", cell: (it) => (it.waiting ? "has room" : "full") },
+          { title: "State", style: "minor", cell: (it) => (it.waiting ? "has capacity" : "at capacity") },
         ]}
       />
     </Card>
@@ -81,7 +81,7 @@ export function Queue({ topic, group }: QueueName): VNode {
           {filter && (
             <>
               {" "}
-              · only <code>{filter}</code>
+              · filter <code>{filter}</code>
             </>
           )}
           {route && <Route route={route} />}

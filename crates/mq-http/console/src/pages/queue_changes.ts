@@ -8,7 +8,7 @@ import { propose } from "../ui/change";
 
 export function release(queue: QueueName, row?: Row): void {
   propose({
-    title: row ? `Release the lock of ${placeOf(row)}` : "Release all locks",
+    title: row ? `Release the lock on ${placeOf(row)}` : "Release all locks",
     action: "Release",
     text:
       "A released record is redelivered without counting an attempt. " +

@@ -21,22 +21,22 @@ const RELOAD_MS = 3_600_000;
 export const STATES: Record<State, { label: string; meaning: string; columns: Column<Row>[] }> = {
   ready: {
     label: "Ready",
-    meaning: "Records that wait for a worker appear here.",
+    meaning: "Records that are waiting for a worker appear here.",
     columns: [{ title: "Timestamp", style: "mono minor muted", cell: (it) => time(it.record?.timestamp) }],
   },
   locked: {
     label: "Locked",
-    meaning: "Records that a worker holds appear here.",
-    columns: [{ title: "Held by", style: "minor", cell: (it) => it.holder || "a single pull" }],
+    meaning: "Records that have been delivered but not yet acknowledged appear here.",
+    columns: [{ title: "Held by", style: "minor", cell: (it) => it.holder || "a Pull API client" }],
   },
   parked: {
     label: "Parked",
-    meaning: "Records that are delayed, or wait for their next attempt, appear here.",
+    meaning: "Records that are delayed or waiting for a retry appear here.",
     columns: [{ title: "Due", style: "mono minor", cell: (it) => time(it.dueAt) }],
   },
   dead: {
     label: "Dead",
-    meaning: "Records that were rejected, have expired or have failed too often appear here.",
+    meaning: "Records that were rejected, have expired or have reached the delivery limit appear here.",
     columns: [
       {
         title: "Reason",
@@ -47,7 +47,7 @@ export const STATES: Record<State, { label: string; meaning: string; columns: Co
           </>
         ),
       },
-      { title: "Died", style: "minor muted", cell: (it) => ago(it.diedAt) },
+      { title: "Dead-lettered", style: "minor muted", cell: (it) => ago(it.diedAt) },
     ],
   },
 };

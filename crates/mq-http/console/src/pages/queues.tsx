@@ -52,7 +52,7 @@ const COLUMNS: Column<Row>[] = [
 export function QueueList({ topic }: { topic?: string }): VNode {
   const empty = (
     <Empty title="No queues yet" command={mqctl("consume", topic ?? "jobs", flag("--queue", "workers"))}>
-      A queue gives each record of a topic to one worker. It appears with its first worker.
+      A queue delivers each record of a topic to one worker. It is created when its first worker connects.
     </Empty>
   );
   return (

@@ -31,7 +31,7 @@ const COLUMNS: Column<Edge>[] = [
     ),
   },
   {
-    title: "When",
+    title: "Condition",
     style: "mono fill",
     cell: (it) => (it.kind === "binding" ? it.label || "–" : <Badge>{it.kind}</Badge>),
   },

@@ -29,7 +29,7 @@ const OPERATIONS = new Map(OperationSchema.values.slice(1).map((it) => [word(it.
 function parseResource(text: string): Resource {
   const [, kind, name = "", star] = text.trim().match(/^(\w+)(?::(.*?)(\*)?)?$/) ?? [];
   const type = ResourceTypeSchema.values.find((it) => word(it.localName) === kind)?.number;
-  if (!type) throw new Error(`Write a resource as ${RESOURCES}.`);
+  if (!type) throw new Error(`Enter a resource such as ${RESOURCES}.`);
   return create(ResourceSchema, { type, name, prefix: star !== undefined });
 }
 
@@ -49,11 +49,14 @@ function addRule(): void {
     action: "Add",
     text: "Access is denied unless an ACL rule allows it, and deny rules override allow rules.",
     fields: {
-      subject: { label: "Who", hint: "A user, role:NAME, or * for all authenticated users.", isRequired: true },
+      subject: { label: "Principal", hint: "A user, role:NAME, or * for all authenticated users.", isRequired: true },
       effect: { label: "Effect", options: ["allow", "deny"] },
       operation: { label: "Operation", options: [...OPERATIONS.keys()], value: "read" },
       resource: { label: "Resource", hint: RESOURCES, isRequired: true },
-      host: { label: "Only from", hint: "An IP address or a network, such as 10.0.0.0/8. Empty: from anywhere." },
+      host: {
+        label: "Source address",
+        hint: "An IP address or a network, such as 10.0.0.0/8. Leave empty to match any address.",
+      },
     },
     command: (it) => mqctl("acl", it.effect, it.subject, it.operation, it.resource, flag("--host", it.host)),
     run: ({ subject, effect, operation, resource, host }, validateOnly) =>
@@ -85,7 +88,7 @@ function removeRule(rule: Rule): void {
 }
 
 const COLUMNS: Column<Rule>[] = [
-  { title: "Who", cell: (it) => it.subject },
+  { title: "Principal", cell: (it) => it.subject },
   {
     title: "Operation",
     style: "folds",
@@ -155,7 +158,7 @@ export function Check({ users }: { users: User[] }): VNode {
         class="bar"
         onSubmit={onSubmit((field) => setParams({ resource: field("resource"), from: field("from").trim() }))}
       >
-        May
+        Check access for
         <ParamSelect name="user" label="User" value={user} options={users.map(({ name }) => [name, name])} />
         <ParamSelect
           name="operation"
@@ -164,7 +167,7 @@ export function Check({ users }: { users: User[] }): VNode {
           options={[...OPERATIONS.keys()].map((name) => [name, name])}
         />
         <ParamInput name="resource" label="Resource" class="grows mono" placeholder="topic:orders" />
-        <ParamInput name="from" label="From the IP address" />
+        <ParamInput name="from" label="Source IP address" />
         <button type="submit" class="primary">
           Check
         </button>
@@ -174,12 +177,13 @@ export function Check({ users }: { users: User[] }): VNode {
           answer ? (
             <>
               <Notice tone={answer.allowed ? "good" : "warn"}>
-                {answer.allowed ? "Yes" : "No"}: {answer.rule ? "this rule decides." : "no rule allows it."}
+                {answer.allowed ? "Allowed" : "Denied"}
+                {answer.rule ? " by this rule:" : ": no rule matches the request."}
               </Notice>
               {answer.rule && <Table rows={[answer.rule]} columns={COLUMNS} />}
             </>
           ) : (
-            <Empty title="Which rule decides?">Name a resource: {RESOURCES}.</Empty>
+            <Empty title="Check which rule applies to a request">Enter a resource such as {RESOURCES}.</Empty>
           )
         }
       </Loaded>

@@ -55,7 +55,7 @@ function trim({ name, topicId, partitionCount }: Described): void {
     confirmName: name,
     fields: {
       to: { label: "Delete all records before", hint: POSITIONS, isRequired: true },
-      partition: { label: "Partition", kind: "number", hint: "Empty: all." },
+      partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." },
     },
     command: ({ to, partition }) =>
       mqctl("topic trim", name, flag("--to", positionWord(parsePosition(to))), flag("--partition", partition)),
@@ -71,7 +71,7 @@ function trim({ name, topicId, partitionCount }: Described): void {
           pageRows={6}
           columns={[
             { title: "Partition", cell: (it) => it.topicPartition?.partition },
-            { title: "Will begin at", style: "number", cell: (it) => offset(it.logStartOffset) },
+            { title: "New start offset", style: "number", cell: (it) => offset(it.logStartOffset) },
           ]}
         />
       </Card>

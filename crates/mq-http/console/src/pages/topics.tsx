@@ -54,9 +54,13 @@ function createTopic(): void {
     action: "Create",
     fields: {
       topic: { label: "Name", isRequired: true },
-      partitions: { label: "Partitions", kind: "number", hint: "Empty: the default." },
-      replicas: { label: "Replicas", kind: "number", hint: "Empty: the default." },
-      cleanup: { label: "Cleanup", options: ["delete", "compact", "acked"], hint: "By age, key, or acks." },
+      partitions: { label: "Partitions", kind: "number", hint: "Leave empty for the default." },
+      replicas: { label: "Replicas", kind: "number", hint: "Leave empty for the default." },
+      cleanup: {
+        label: "Cleanup policy",
+        options: ["delete", "compact", "acked"],
+        hint: "Removes records by age, by key or once acknowledged.",
+      },
     },
     command: (it) =>
       mqctl(
@@ -121,7 +125,9 @@ function Trash(): VNode {
         load={(page, options) =>
           api.admin.listTopics({ ...page, deleted: true }, options).then((it) => ({ ...it, rows: it.topics }))
         }
-        empty={<Empty title="The trash is empty">A deleted topic waits here for a while, and can be restored.</Empty>}
+        empty={
+          <Empty title="The trash is empty">Deleted topics can be restored from here during their grace period.</Empty>
+        }
         columns={[
           { title: "Topic", style: "fill", cell: (it) => it.name },
           { title: "Partitions", style: "number minor", cell: (it) => count(it.partitionCount) },

@@ -22,13 +22,13 @@ function abort({ transactionalId }: Transaction): void {
     title: `Abort ${transactionalId}`,
     action: "Abort",
     confirmName: transactionalId,
-    text: "Its records are never read as committed, and its producer is fenced.",
+    text: "Its records are never returned to read-committed consumers, and its producer is fenced.",
     command: () => mqctl("transaction abort", transactionalId),
     run: (_, validateOnly) => api.transaction.abortTransaction({ transactionalId, validateOnly }),
     preview: ({ transaction }) =>
       transaction && (
         <Notice tone="warn">
-          It began {ago(transaction.beginTime)}, and has {counted(transaction.partitions.length, "partition")} of{" "}
+          It started {ago(transaction.beginTime)}, and has {counted(transaction.partitions.length, "partition")} of{" "}
           {[...new Set(transaction.partitions.map((it) => it.topic))].join(", ") || "no topic"}.
         </Notice>
       ),
@@ -60,14 +60,14 @@ export function Transactions(): VNode {
               .then((it) => ({ ...it, rows: it.transactions }))
           }
           empty={
-            <Empty title={unfinishedOnly ? "No transaction is unfinished" : "No transactions yet"}>
+            <Empty title={unfinishedOnly ? "No unfinished transactions" : "No transactions yet"}>
               Kafka producers appear here when they set <code>transactional.id</code>.
             </Empty>
           }
           columns={[
-            { title: "Transactional id", style: "fill", cell: (it) => it.transactionalId },
+            { title: "Transactional ID", style: "fill", cell: (it) => it.transactionalId },
             { title: "State", cell: (it) => <Badge tone={TONES[it.state]}>{word(TransactionState[it.state])}</Badge> },
-            { title: "Began", style: "minor", cell: (it) => ago(it.beginTime) },
+            { title: "Started", style: "minor", cell: (it) => ago(it.beginTime) },
             { title: "Timeout", style: "number minor", cell: (it) => duration(it.timeoutMs) },
             { title: "Producer", style: "minor muted", cell: (it) => `${it.producerId}, epoch ${it.producerEpoch}` },
             {

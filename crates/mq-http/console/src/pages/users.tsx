@@ -25,7 +25,7 @@ function createUser(hint: string): void {
       password: {
         label: "Password",
         kind: "password",
-        hint: "At least 8 characters. Empty: the user logs in with a certificate or a token.",
+        hint: "At least 8 characters. Leave empty if the user authenticates with a certificate or a token.",
       },
       roles: { label: "Roles", hint },
     },
@@ -50,7 +50,11 @@ function editUser({ name, roles: before }: User, hint: string): void {
     action: "Change",
     fields: {
       roles: { label: "Roles", value: before.join(", "), hint },
-      password: { label: "New password", kind: "password", hint: "Ends the user’s sessions. Empty: unchanged." },
+      password: {
+        label: "New password",
+        kind: "password",
+        hint: "A new password ends the user’s sessions. Leave empty to keep the current one.",
+      },
     },
     command: ({ roles, password }) =>
       mqctl(
@@ -94,9 +98,9 @@ function setQuota(user: string, quota: Quota | undefined): void {
   });
   const isRemoved = (values: Record<string, string>): boolean => Object.values(values).every((value) => !value);
   propose({
-    title: user ? `Quota of ${user}` : "Default quota",
+    title: user ? `Quota for ${user}` : "Default quota",
     action: "Set",
-    text: "Per second and per broker; 0 means unlimited. Leave all empty to remove the quota.",
+    text: "Limits apply per second and per broker; 0 means unlimited. Leave all fields empty to remove the quota.",
     fields: {
       "bytes-in": field("Bytes in", quota?.bytesInPerSecond),
       "bytes-out": field("Bytes out", quota?.bytesOutPerSecond),
@@ -137,7 +141,7 @@ function rulesOf(subject: string): string {
 }
 
 export function Users({ access: { users, roles, defaultQuota } }: { access: DescribeAccessResponse }): VNode {
-  const hint = `Between commas, such as ${roles
+  const hint = `A comma-separated list, such as ${roles
     .slice(0, 8)
     .map((it) => it.name)
     .join(", ")}.`;
@@ -165,7 +169,7 @@ export function Users({ access: { users, roles, defaultQuota } }: { access: Desc
           },
           { title: "Roles", cell: (it) => it.roles.map((role) => <Badge key={role}>{role}</Badge>) },
           {
-            title: "Logs in with",
+            title: "Authentication",
             style: "minor muted",
             cell: (it) => (it.hasPassword ? "password" : "certificate or token"),
           },

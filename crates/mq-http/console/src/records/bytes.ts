@@ -18,7 +18,8 @@ export function toHex(bytes: Uint8Array, separator = ""): string {
 
 export function fromHex(text: string): Uint8Array {
   const digits = text.replace(/\s/g, "");
-  if (digits.length % 2 === 1 || /[^0-9a-f]/i.test(digits)) throw new Error("Hex needs pairs of the digits 0 to f.");
+  if (digits.length % 2 === 1 || /[^0-9a-f]/i.test(digits))
+    throw new Error("Hexadecimal input must consist of pairs of the digits 0 to 9 and a to f.");
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 

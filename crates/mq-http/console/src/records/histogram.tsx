@@ -64,7 +64,7 @@ export function Histogram({ selection }: { selection: Selection }): VNode | null
     <div class="histogram">
       <div
         role="img"
-        aria-label="Records by the time at which they were appended"
+        aria-label="Records by append time"
         onPointerDown={(event) => {
           event.currentTarget.setPointerCapture(event.pointerId);
           setPointer([indexOf(event), indexOf(event)]);
@@ -92,7 +92,7 @@ export function Histogram({ selection }: { selection: Selection }): VNode | null
               shown.reduce((sum, bar) => sum + bar.count, 0),
               "record",
             )}{" "}
-            · drag to select a time
+            · drag to select a time range
           </span>
           <span>{localTime(until).slice(0, 19)}</span>
         </p>

@@ -9,7 +9,7 @@ import { propose } from "../ui/change";
 import { asText, contentJson, fromHex, toHex } from "./bytes";
 
 const [TEXT, HEX] = ["text", "hex"];
-const [EMPTY, NULL] = ["an empty value", "null, a tombstone"];
+const [EMPTY, NULL] = ["zero-length value", "null (tombstone)"];
 
 type Form = Record<"key" | "value" | "headers" | "encoding" | "blank", string>;
 
@@ -66,10 +66,10 @@ export function produce(
     fields: {
       key: { label: "Key", value: first.key },
       value: { label: "Value", kind: "lines", value: first.value },
-      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value on each line." },
-      partition: { label: "Partition", kind: "number", hint: "Empty: by the key." },
-      encoding: { label: "Written as", options: [TEXT, HEX], value: first.encoding },
-      blank: { label: "Blank means", options: [EMPTY, NULL], value: first.blank },
+      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value pair per line." },
+      partition: { label: "Partition", kind: "number", hint: "Leave empty to partition by key." },
+      encoding: { label: "Input encoding", options: [TEXT, HEX], value: first.encoding },
+      blank: { label: "Send an empty value as", options: [EMPTY, NULL], value: first.blank },
     },
     command: (form) =>
       `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,

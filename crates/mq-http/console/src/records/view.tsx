@@ -136,10 +136,10 @@ function Toolbar({ selection: { topic, isLive, at }, reload }: { selection: Sele
       {/[-:]/.test(at) && (
         <ParamSelect
           name="clock"
-          label="Which time"
+          label="Timestamp type"
           options={[
-            ["", "Time of appending"],
-            ["record", "Record’s timestamp"],
+            ["", "Append time"],
+            ["record", "Record timestamp"],
           ]}
         />
       )}
@@ -204,7 +204,7 @@ function Progress({ reading, selection: { isLive, filter, at } }: { reading: Rea
       )}
       {counted(matches.length, "record")}, {at ? "oldest" : "newest"} first
       {filter && ` · scanned ${counted(scannedRecords, "record")} (${bytes(scannedBytes)})`}
-      {skipped && ` · ${skipped} deleted meanwhile`}
+      {skipped && ` · ${skipped} deleted during the search`}
     </span>
   );
 }
@@ -218,10 +218,9 @@ function Nothing({
 }): VNode {
   const { status, failure, last } = reader.reading.value;
   if (failure) return <Failed failure={failure} onRetry={() => reader.start()} />;
-  if (isLive) return <Empty title="Waiting for records">New ones appear here as they are written.</Empty>;
+  if (isLive) return <Empty title="Waiting for records">New records appear here as they are written.</Empty>;
   if (status === "running") return <Loading />;
-  if (status === "stopped")
-    return <Empty title="Nothing found so far">Resume continues from where the search stopped.</Empty>;
+  if (status === "stopped") return <Empty title="No matches so far">Press Resume to continue the search.</Empty>;
   if (filter)
     return (
       <Empty title="No records match">
@@ -229,10 +228,10 @@ function Nothing({
       </Empty>
     );
   if (range || at || last?.remaining.some((range) => range.fromOffset > 0n || range.toOffset))
-    return <Empty title="No records here">Look at older or newer ones, or turn on Live.</Empty>;
+    return <Empty title="No records in this range">Press Older or Newer, or turn on Live.</Empty>;
   return (
     <Empty title="No records yet" command={mqctl("produce", topic.name, "hello")}>
-      Press Produce, or write one from a terminal.
+      Press Produce, or produce a record from a terminal.
     </Empty>
   );
 }
@@ -302,7 +301,7 @@ function Matches({ reader, selection }: { reader: Reader; selection: Selection }
       </div>
       {failure && matches.length > 0 && (
         <Notice tone="warn">
-          {failure.message} {status === "running" && "Trying again."}
+          {failure.message} {status === "running" && "Retrying."}
         </Notice>
       )}
       <Table

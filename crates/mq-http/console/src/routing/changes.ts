@@ -33,7 +33,7 @@ export function createExchange(virtualHost: string): void {
       const request = { virtualHost, exchange: name, type, arguments: args, validateOnly };
       return { name, ...(await api.exchange.declareExchange(request)) };
     },
-    done: ({ name, created }) => (created ? `Created the exchange ${name}.` : `The exchange ${name} exists already.`),
+    done: ({ name, created }) => (created ? `Created the exchange ${name}.` : `The exchange ${name} already exists.`),
     after: ({ name }) => setParams({ exchange: name }),
   });
 }
@@ -42,7 +42,7 @@ export function deleteExchange(virtualHost: string, exchange: string): void {
   propose({
     title: `Delete ${exchange}`,
     action: "Delete",
-    text: "Its bindings are deleted with it. Its queues stay.",
+    text: "Its bindings are deleted with it. The bound queues are not deleted.",
     confirmName: exchange,
     lacksDryRun: true,
     command: () => mqctl("exchange delete", exchange, hostFlag(virtualHost)),
@@ -64,7 +64,7 @@ export function declareQueue(virtualHost: string): void {
     },
     preview: ({ name, adoptedTopic }) =>
       adoptedTopic ? `The topic ${name} exists, and the queue will deliver its records.` : undefined,
-    done: ({ name, created }) => (created ? `Created the queue ${name}.` : `The queue ${name} exists already.`),
+    done: ({ name, created }) => (created ? `Created the queue ${name}.` : `The queue ${name} already exists.`),
   });
 }
 
@@ -74,9 +74,15 @@ export function setBinding(virtualHost: string, source: string, known?: Binding)
   propose({
     title: remove ? `Unbind from ${source}` : `Bind to ${source}`,
     action: remove ? "Unbind" : "Bind",
-    text: known?.arguments ? `Give the binding’s arguments as JSON. They are ${known.arguments}` : undefined,
+    text: known?.arguments
+      ? `Enter the binding’s arguments as JSON. Its current arguments are ${known.arguments}`
+      : undefined,
     fields: {
-      kind: { label: "To", options: ["queue", "exchange"], value: known?.toExchange ? "exchange" : "queue" },
+      kind: {
+        label: "Destination type",
+        options: ["queue", "exchange"],
+        value: known?.toExchange ? "exchange" : "queue",
+      },
       destination: { label: "Name", isRequired: true, value: known?.destination },
       key: { label: "Routing key", value: known?.routingKey },
       args: { ...argumentsField('{"format": "pdf"}'), isRequired: Boolean(known?.arguments) },

@@ -28,7 +28,7 @@ export function createHost(): void {
     run: async ({ name, description, type }, validateOnly) => {
       const virtualHost = { name, description, defaultQueueType: type };
       const { created } = await api.exchange.setVirtualHost({ virtualHost, validateOnly });
-      if (validateOnly && !created) throw new Error(`The virtual host ${name} exists already.`);
+      if (validateOnly && !created) throw new Error(`The virtual host ${name} already exists.`);
       return name;
     },
     done: (name) => `Created the virtual host ${name}.`,
@@ -61,7 +61,7 @@ function setPolicy(virtualHost: string, known?: Policy): void {
     fields: {
       name: { label: "Name", isRequired: true, value: known?.name },
       pattern: { label: "Pattern", hint: "A regular expression, such as ^orders", value: known?.pattern },
-      applyTo: { label: "For", options: TARGETS, value: known?.applyTo },
+      applyTo: { label: "Applies to", options: TARGETS, value: known?.applyTo },
       priority: { label: "Priority", value: String(known?.priority ?? 0), isRequired: true },
       definition: {
         label: "Definition",
@@ -81,8 +81,8 @@ function setPolicy(virtualHost: string, known?: Policy): void {
       if (!/^-?\d+$/.test(priority)) throw new Error("The priority must be a whole number.");
       return api.exchange.setPolicy({ policy: { ...texts, virtualHost, priority: BigInt(priority) }, validateOnly });
     },
-    preview: ({ queueCount }) => <Notice tone="good">{counted(queueCount, "queue")} would follow it.</Notice>,
-    done: ({ queueCount }) => `Set the policy, for ${counted(queueCount, "queue")} so far.`,
+    preview: ({ queueCount }) => <Notice tone="good">The policy would apply to {counted(queueCount, "queue")}.</Notice>,
+    done: ({ queueCount }) => `Set the policy. It currently applies to ${counted(queueCount, "queue")}.`,
   });
 }
 
@@ -90,7 +90,7 @@ function deletePolicy({ virtualHost, name }: Policy): void {
   propose({
     title: `Delete ${name}`,
     action: "Delete",
-    text: "Its queues and exchanges follow the next policy that matches them, or only their own arguments.",
+    text: "Its queues and exchanges fall back to the next matching policy, or to their own arguments if there is none.",
     command: () => mqctl("policy delete", name, hostFlag(virtualHost)),
     run: (_, validateOnly) => api.exchange.deletePolicy({ virtualHost, name, validateOnly }),
     done: () => `Deleted the policy ${name}.`,
@@ -100,7 +100,7 @@ function deletePolicy({ virtualHost, name }: Policy): void {
 const COLUMNS: Column<Policy>[] = [
   { title: "Policy", cell: (it) => it.name },
   { title: "Pattern", style: "mono", cell: (it) => it.pattern },
-  { title: "For", style: "minor", cell: (it) => it.applyTo },
+  { title: "Applies to", style: "minor", cell: (it) => it.applyTo },
   { title: "Priority", style: "number minor", cell: (it) => String(it.priority) },
   { title: "Definition", style: "mono fill", cell: (it) => it.definition },
   {
@@ -119,7 +119,9 @@ export function Policies({ host }: { host: string }): VNode {
     <Card title="Policies" actions={<Action label="New policy" onClick={() => setPolicy(host)} />}>
       <PagedTable
         columns={COLUMNS}
-        empty={<Empty title="No policies yet">A policy gives arguments to all queues whose names match.</Empty>}
+        empty={
+          <Empty title="No policies yet">A policy applies arguments to all queues whose names match its pattern.</Empty>
+        }
         load={(page, options) =>
           api.exchange
             .listPolicies({ ...page, virtualHost: host }, options)

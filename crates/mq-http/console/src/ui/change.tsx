@@ -107,7 +107,7 @@ async function check(change: Change, values: Values): Promise<Checked> {
     return {
       values,
       command,
-      preview: change.preview?.(result) ?? <Notice tone="good">The broker has accepted a dry run.</Notice>,
+      preview: change.preview?.(result) ?? <Notice tone="good">The dry run succeeded.</Notice>,
     };
   } catch (error) {
     return { values, problem: failureOf(error).message };
@@ -172,7 +172,7 @@ function ChangeDialog({ change }: { change: Change }): VNode {
         {name !== undefined && (
           <Input
             name="confirm"
-            field={{ label: `${change.lasting ?? "This"} cannot be undone. Type “${name}” to go on` }}
+            field={{ label: `${change.lasting ?? "This"} cannot be undone. Type “${name}” to confirm` }}
             value={typedName}
             onChange={setTypedName}
           />

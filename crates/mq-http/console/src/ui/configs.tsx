@@ -33,7 +33,13 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
       title: `Change ${key}`,
       action: "Change",
       text: documentation,
-      fields: { value: { label: "Value", value, hint: `Empty: the default${defaultValue && `, ${defaultValue}`}.` } },
+      fields: {
+        value: {
+          label: "Value",
+          value,
+          hint: `Leave empty to use the default${defaultValue && ` (${defaultValue})`}.`,
+        },
+      },
       lacksDryRun: kind === "queue",
       confirmName: DELETING_KEYS.test(key) ? names[0] : undefined,
       lasting: "A new value may delete records, which",

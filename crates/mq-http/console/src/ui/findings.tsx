@@ -24,7 +24,7 @@ function Finding({ code, subject, message, severity, since }: HealthFinding): VN
       <Badge tone={TONES[severity]}>{word(Severity[severity])}</Badge>
       <div>
         <strong>{link ? <a href={link}>{subject}</a> : subject}</strong> <code class="muted">{code}</code>
-        {since && <span class="muted"> · began {ago(since)}</span>}
+        {since && <span class="muted"> · started {ago(since)}</span>}
         <p>{message.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part))}</p>
       </div>
     </div>

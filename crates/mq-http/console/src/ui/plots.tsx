@@ -44,8 +44,8 @@ const KINDS = {
     lines: [[Metric.RECORDS_IN, ""]],
   },
   "Commit latency": { format: seconds, units: SECOND_UNITS, lines: [[Metric.COMMIT_SECONDS, "p99"]] },
-  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[Metric.DISK_FREE_BYTES, "least"]] },
-  Lag: { format: seconds, units: SECOND_UNITS, lines: [[Metric.LAG_SECONDS, "highest"]] },
+  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[Metric.DISK_FREE_BYTES, "minimum"]] },
+  Lag: { format: seconds, units: SECOND_UNITS, lines: [[Metric.LAG_SECONDS, "maximum"]] },
   "Records behind": { format: compact, units: COUNT_UNITS, lines: [[Metric.LAG_RECORDS, ""]] },
   "Queued records": {
     format: compact,
@@ -63,7 +63,7 @@ export function SpanChoice(): VNode {
   return (
     <ParamButtons
       name="span"
-      label="Time of the plots"
+      label="Time range of the charts"
       options={[
         ["", "15 min"],
         ["3600", "1 h"],

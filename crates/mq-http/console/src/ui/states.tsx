@@ -68,10 +68,10 @@ export function Loading(): VNode {
 
 function advice({ code }: Failure): [string, string] {
   if (code === Code.PermissionDenied)
-    return ["You are not allowed to see this", "An administrator can add a rule under Access."];
+    return ["Permission denied", "An administrator can add an ACL rule on the Access page."];
   if (code === Code.NotFound) return ["Not found", "It may have been deleted, or ACLs may hide it."];
-  if (code === Code.InvalidArgument || code === undefined) return ["That did not work", ""];
-  return ["This cannot be loaded now", "The overview, or mqctl cluster health, says what is wrong."];
+  if (code === Code.InvalidArgument || code === undefined) return ["The request failed", ""];
+  return ["The data is currently unavailable", "To find the cause, see the Overview page or run mqctl cluster health."];
 }
 
 export function Failed({ failure, onRetry = refresh }: { failure: Failure; onRetry?: () => void }): VNode {
@@ -111,7 +111,7 @@ export function Unanswered({ brokers }: { brokers: UnansweredBroker[] | undefine
   if (!brokers?.length) return null;
   return (
     <Notice tone="warn">
-      {brokers.map(({ brokerId, reason }) => `This leaves out broker ${brokerId}: ${reason}.`).join(" ")}
+      {brokers.map(({ brokerId, reason }) => `Data from broker ${brokerId} is missing: ${reason}.`).join(" ")}
     </Notice>
   );
 }

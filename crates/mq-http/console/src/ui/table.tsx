@@ -220,11 +220,7 @@ export function PagedTable<Row>({ load, ...table }: PagedProps<Row>): VNode {
             {...table}
             rows={rows}
             empty={
-              nextPageToken ? (
-                <Empty title="Nothing on this page">There may be more on the next one.</Empty>
-              ) : (
-                table.empty
-              )
+              nextPageToken ? <Empty title="No results on this page">The next page may have more.</Empty> : table.empty
             }
           />
           <Pager
@@ -259,12 +255,14 @@ export function StatsTable<Row>({ noun, sort: firstSort = "name", load, empty, .
     pageSize: PAGE_ROWS,
   };
   const polled = usePoll((options) => load(page, options), [page]);
-  const unmatched = <Empty title={`No ${noun} match`}>Try a shorter part of the name, or the page before.</Empty>;
+  const unmatched = (
+    <Empty title={`No ${noun} match`}>Try a shorter part of the name, or go to the previous page.</Empty>
+  );
   return (
     <Card>
       <div class="bar">
         <ParamInput name="q" label={`Filter ${noun}`} isInstant />
-        {polled.data && <span class="muted">{count(polled.data.totalCount)} in all</span>}
+        {polled.data && <span class="muted">{count(polled.data.totalCount)} total</span>}
       </div>
       <Loaded polled={polled}>
         {({ rows, total, totalCount, unanswered }) => (

@@ -5,7 +5,12 @@ import { change, expect, expectUsable, follow, logIn, press, test } from "../fix
 test("a topic from its creation to its purge", async ({ page, cluster }) => {
   await cluster.start();
   await page.goto(cluster.url);
-  await change(page, "Create the first one", { Name: "a.b", Partitions: "2", Replicas: "1", Cleanup: "acked" });
+  await change(page, "Create the first one", {
+    Name: "a.b",
+    Partitions: "2",
+    Replicas: "1",
+    "Cleanup policy": "acked",
+  });
   await change(page, "Add partitions", { "New total": "3" }, "a.b");
   await change(page, "Produce", { Key: "k", Value: "it's 9007199254740993", Headers: "h=1=2", Partition: "2" });
   expect(cluster.mqctl("consume a.b -o start:end -f", "%p %k %h %v")).toBe("2 k h=1=2 it's 9007199254740993");
@@ -110,15 +115,15 @@ test("users, roles, rules and quotas", async ({ page, cluster }) => {
   expect(cluster.mqctl("quota list")).toMatch(/ada.*77/);
   await expectUsable(page);
   await follow(page, "Rules");
-  await change(page, "Add rule", { Who: "role:shop", Operation: "alter-configs", Resource: "topic:eu-*" });
+  await change(page, "Add rule", { Principal: "role:shop", Operation: "alter-configs", Resource: "topic:eu-*" });
   expect(cluster.mqctl("acl explain ada alter-configs topic:eu-1")).toContain("role:shop");
   await follow(page, "Check");
   await page.getByLabel("Operation").selectOption("alter-configs");
   await page.getByLabel("Resource").fill("topic:eu-1");
   await press(page, "Check");
-  await expect(page.getByText("Yes: this rule decides.")).toBeVisible();
+  await expect(page.getByText("Allowed by this rule:")).toBeVisible();
   await change(page, "Remove allow role:shop alter-configs topic:eu-*");
-  await expect(page.getByText("No: no rule allows it.")).toBeVisible();
+  await expect(page.getByText("Denied: no rule matches the request.")).toBeVisible();
   await follow(page, "Users");
   await change(page, "Delete ada", {}, "ada");
   expect(cluster.mqctl("user list")).not.toContain("ada");
@@ -131,7 +136,7 @@ test("moves, drains and a rebalance", async ({ page, cluster }) => {
   cluster.mqctl("topic create t --partitions 3 -r 1");
   const broker = () => cluster.json("cluster brokers")[2];
   await page.goto(`${cluster.url}#/brokers`);
-  await change(page, "Drain broker 3", { "Take away": "all replicas" });
+  await change(page, "Drain broker 3", { "What to move": "all replicas" });
   await expect.poll(broker).toMatchObject({ replica_count: 0 });
   await change(page, "Undrain broker 3");
   await change(page, "Rebalance");

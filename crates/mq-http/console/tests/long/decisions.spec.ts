@@ -7,7 +7,7 @@ test("a delayed record is recalled, and half messages are resolved", async ({ pa
   cluster.mqctl("queue alter t q --set", "filter=weight > 50");
   for (const value of ["unpaid", "paid"]) cluster.mqctl("half prepare t", value);
   await page.goto(`${cluster.url}#/queues/t/q?state=parked`);
-  await expect(page.locator("main")).toContainText("only weight > 50");
+  await expect(page.locator("main")).toContainText("filter weight > 50");
   await change(page, "Recall 0/0", {}, "t");
   expect(cluster.mqctl("queue peek t q")).not.toContain("later");
   await expect.poll(() => cluster.mqctl("queue peek t~half unresolved --state parked")).not.toContain("paid");

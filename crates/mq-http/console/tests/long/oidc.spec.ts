@@ -45,6 +45,6 @@ test("single sign-on with PKCE returns to the view, and a wrong state is refused
   await expect(page.getByRole("alert")).toContainText("state");
   suffix = "";
   await press(page, "Use single sign-on");
-  await expect(page.getByText("You are oidc:ada")).toBeVisible();
+  await expect(page.getByText("You are logged in as oidc:ada")).toBeVisible();
   expect([page.url(), asked.get("client_id")]).toEqual([`${cluster.url}#/access`, "console"]);
 });

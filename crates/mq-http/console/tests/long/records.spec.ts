@@ -36,12 +36,12 @@ test("pages go both ways without a gap, from the end and from a jump", async ({ 
   await shows(10, 59);
   await search(page, { "Jump to": new Date(1e12 + 100_000).toISOString() });
   await shows(0, 49);
-  await page.getByLabel("Which time").selectOption("record");
+  await page.getByLabel("Timestamp type").selectOption("record");
   await shows(100, 119);
   await page.reload();
   await shows(100, 119);
   await search(page, { "Jump to": "2026-02-31" });
-  await expect(page.getByRole("alert")).toContainText("is no position");
+  await expect(page.getByRole("alert")).toContainText("is not a valid position");
   await search(page, { "Jump to": "", Filter: "total>1" });
   await expect(page.getByRole("alert")).toContainText("is not a field");
   await search(page, { Filter: "" });
@@ -49,7 +49,7 @@ test("pages go both ways without a gap, from the end and from a jump", async ({ 
   await expect(page.locator(".chip")).toBeVisible();
   await expect(page.locator("td.fill").first()).toBeVisible();
   await page.goto(`${cluster.url}#/topics/t?since=1&until=2000`);
-  await expect(page.getByText("No records here")).toBeVisible();
+  await expect(page.getByText("No records in this range")).toBeVisible();
 });
 
 test("an export and a copy have the bytes of the record", async ({ page, cluster }) => {

@@ -52,7 +52,7 @@ test("an operator's day on three brokers with TLS and rules", async ({ page, clu
     await follow(page, "Groups");
     await follow(page, "billing");
     await press(page, "Seek");
-    await expect(page.getByText("reads 80 again")).toHaveCount(3);
+    await expect(page.getByText("rereads 80")).toHaveCount(3);
     expect(offsets(), "a preview changes nothing").toEqual([80, 80, 80]);
     await press(page, "Cancel");
     await change(page, "Seek", { Position: "10" });
