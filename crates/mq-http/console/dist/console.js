@@ -10277,10 +10277,13 @@ function Memory({ node: node2 }) {
   if (node2?.mem_used === void 0) return /* @__PURE__ */ a4($, { children: "unknown" });
   const { mem_used: usedBytes, mem_limit: limitBytes, mem_alarm: hasAlarm } = node2;
   return /* @__PURE__ */ a4($, { children: [
-    limitBytes ? /* @__PURE__ */ a4("progress", { class: "minor", "aria-label": "Memory used", max: limitBytes, value: usedBytes }) : null,
-    bytes(usedBytes),
-    " of ",
-    bytes(limitBytes || void 0),
+    limitBytes ? /* @__PURE__ */ a4("progress", { class: "gauge", "aria-label": "Memory used", max: limitBytes, value: usedBytes }) : null,
+    /* @__PURE__ */ a4("span", { class: "unbroken", children: bytes(usedBytes) }),
+    " ",
+    /* @__PURE__ */ a4("span", { class: "unbroken", children: [
+      "of ",
+      bytes(limitBytes || void 0)
+    ] }),
     " ",
     hasAlarm && /* @__PURE__ */ a4(Badge, { tone: "bad", children: "alarm" })
   ] });
@@ -10419,6 +10422,7 @@ function Disk({ disk }) {
     /* @__PURE__ */ a4(
       "progress",
       {
+        class: "gauge",
         "aria-label": "Disk space used",
         max: Number(disk.totalBytes),
         value: Number(disk.totalBytes - disk.freeBytes)
@@ -14958,7 +14962,7 @@ uPlot.sync = _sync;
 }
 
 // src/ui/axis.ts
-var INTERVALS_MAX = 4;
+var INTERVALS_MAX = 5;
 function powersOfThousand(first, ...others) {
   return [{ size: 1, suffix: first }, ...others.map((suffix, index) => ({ size: 1e3 ** (index + 1), suffix }))];
 }

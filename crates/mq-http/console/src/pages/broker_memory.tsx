@@ -29,8 +29,9 @@ export function Memory({ node }: { node: NodeMemory | undefined }): VNode {
   const { mem_used: usedBytes, mem_limit: limitBytes, mem_alarm: hasAlarm } = node;
   return (
     <>
-      {limitBytes ? <progress class="minor" aria-label="Memory used" max={limitBytes} value={usedBytes} /> : null}
-      {bytes(usedBytes)} of {bytes(limitBytes || undefined)} {hasAlarm && <Badge tone="bad">alarm</Badge>}
+      {limitBytes ? <progress class="gauge" aria-label="Memory used" max={limitBytes} value={usedBytes} /> : null}
+      <span class="unbroken">{bytes(usedBytes)}</span> <span class="unbroken">of {bytes(limitBytes || undefined)}</span>{" "}
+      {hasAlarm && <Badge tone="bad">alarm</Badge>}
     </>
   );
 }

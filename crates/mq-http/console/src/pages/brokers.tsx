@@ -55,6 +55,7 @@ function Disk({ disk }: { disk: BrokerDisk }): VNode {
   return (
     <>
       <progress
+        class="gauge"
         aria-label="Disk space used"
         max={Number(disk.totalBytes)}
         value={Number(disk.totalBytes - disk.freeBytes)}

@@ -1,7 +1,7 @@
 // The ticks of a plot's value axis. Formatting each tick separately would mix units, as in "500 ms, 1 s", so the top of
 // the axis chooses one unit for all of them, and the ticks are round numbers in that unit.
 
-const INTERVALS_MAX = 4;
+const INTERVALS_MAX = 5;
 
 export interface Unit {
   size: number;

@@ -5,6 +5,6 @@ test("a broker shows its memory usage and limit, also in a narrow window", async
   await page.setViewportSize({ width: 400, height: 800 });
   await page.goto(`${cluster.url}#/brokers`);
   await logIn(page, "admin");
-  await expect(page.getByRole("cell", { name: /^[1-9][\d.]* MB of 900 MB$/ })).toBeVisible();
+  await expect(page.getByText(/^[1-9][\d.]* MB of 900 MB\s*$/)).toBeVisible();
   await expectUsable(page);
 });
