@@ -107,10 +107,14 @@ impl QueueBacklog {
 
     /// The backlog's accounted size; see [`RUN_BYTES`]. A snapshot of the backlog is smaller.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.runs.len() as u64 * RUN_BYTES
+        self.runs_bytes()
             + self.extra_bytes
             + self.discards.size_bytes()
             + self.kept_locks.len() as u64 * KEPT_LOCK_BYTES
+    }
+
+    pub(crate) fn runs_bytes(&self) -> u64 {
+        self.runs.len() as u64 * RUN_BYTES
     }
 
     /// Adds records that were settled until now.

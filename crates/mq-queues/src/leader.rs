@@ -12,6 +12,7 @@ mod death_times;
 mod decisions;
 mod deferred_locks;
 mod filter;
+mod fullness;
 mod halves;
 mod inspection;
 mod kept_locks;
@@ -36,6 +37,7 @@ use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
 use context::{Output, PartitionTurn, TurnContext};
 use deferred_locks::DeferredLocks;
+use fullness::Fullness;
 use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
 use mq_model::Alarm;
@@ -84,6 +86,7 @@ pub struct Leader {
     /// The newest entry with commands.
     last_entry: Index,
     deferred: DeferredLocks,
+    fullness: Fullness,
     answers: VecDeque<(Index, Answer)>,
     /// When the next summaries are due; `None`: nothing has happened since the last ones.
     summaries_due_ms: Option<u64>,
@@ -218,7 +221,7 @@ impl Leader {
         self.follow(topic, context);
         self.queues.values_mut().for_each(|queue| queue.record_ttl(context));
         context.locks_left = context.limits.locks_max_count.saturating_sub(self.taken_count());
-        context.is_full = context.state.size_bytes() >= context.limits.full_bytes;
+        self.fullness.measure(context);
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
             if let Some(queue) = self.queues.get_mut(&scan.queue) {
                 queue.scanned(&scan, outcome, context);
@@ -244,6 +247,7 @@ impl Leader {
         if commands.is_some() {
             self.last_entry = context.entry;
         }
+        self.fullness.note_proposed(self.last_entry, context);
         self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
         let applied =
             if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { context.applied };

@@ -99,6 +99,16 @@ impl QueueState {
         self.backlogs.values().map(QueueBacklog::size_bytes).sum()
     }
 
+    /// The part of [`QueueState::size_bytes`] that the runs take.
+    pub(crate) fn runs_bytes(&self) -> u64 {
+        self.backlogs.values().map(QueueBacklog::runs_bytes).sum()
+    }
+
+    /// The part of [`QueueState::size_bytes`] that the lists of discards take.
+    pub(crate) fn discards_bytes(&self) -> u64 {
+        self.backlogs.values().map(|backlog| backlog.discards.size_bytes()).sum()
+    }
+
     /// Whether the state has this entry already.
     pub fn covers(&self, meta: &EntryMeta) -> bool {
         // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.

@@ -110,6 +110,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) locks_left: usize,
     /// Whether the backlogs have [`Limits::full_bytes`].
     pub(super) is_full: bool,
+    /// Whether failed deliveries have made full backlogs grow as far as they may.
+    pub(super) is_overfull: bool,
     pub(super) outputs: &'a mut Vec<Output>,
 }
 
@@ -131,6 +133,7 @@ impl<'a> TurnContext<'a> {
             commands: CommandsBuilder::default(),
             locks_left: 0,
             is_full: false,
+            is_overfull: false,
             outputs,
         }
     }

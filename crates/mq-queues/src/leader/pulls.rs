@@ -366,7 +366,7 @@ impl Queue {
     pub(super) fn is_backlog_full(&self, backlog: &QueueBacklog, context: &TurnContext<'_>) -> bool {
         let bytes_max = context.limits.state_bytes_max;
         let is_large = backlog.parked_count() + backlog.dead_count() >= bytes_max / BYTES_PER_FAILED_MIN;
-        context.is_full && (is_large || context.state.size_bytes() >= context.limits.full_bytes * 3 / 2)
+        context.is_full && (is_large || context.is_overfull)
     }
 
     pub(super) fn is_at_lock_limit(&self) -> bool {

@@ -22,6 +22,26 @@ impl Queue {
         self.broker.settle();
     }
 
+    /// Sends one batch in which no two neighbours have the same priority.
+    fn send_ranked(&mut self, count: usize) {
+        let headers = [b"0", b"1"].map(|priority| [(PRIORITY_HEADER, Some(&priority[..]))]);
+        self.send(&Vec::from_iter(
+            (0..count).map(|number| NewRecord { headers: &headers[number % 2], ..PLAIN }),
+        ));
+    }
+
+    /// Accepts records until none is delivered, and returns their number.
+    fn accept_all(&mut self) -> usize {
+        let mut accepted_count = 0;
+        loop {
+            let tokens = self.pull(20);
+            if tokens.is_empty() {
+                return accepted_count;
+            }
+            accepted_count += tokens.len() - self.ack(Verdict::Accept, &tokens);
+        }
+    }
+
     fn state_bytes(&mut self, kind: StateKind) -> usize {
         self.broker.pass(200);
         self.broker.shards[0].engine.state_bytes()[kind]
@@ -58,11 +78,55 @@ fn a_backlog_stops_growing_under_pressure_and_is_still_delivered() {
     send(&mut queue);
     assert_eq!(queue.state_bytes(StateKind::Backlogs), before_bytes);
 
-    let mut accepted_count = 0;
-    for _ in 0..200 {
-        let tokens = queue.pull(20);
-        accepted_count +=
-            tokens.len() - if tokens.is_empty() { 0 } else { queue.ack(Verdict::Accept, &tokens) };
+    assert_eq!(queue.accept_all(), 200);
+}
+
+/// One scan gives all these records their priorities, which takes many times the queue's share.
+#[test]
+fn a_backlog_that_overshoots_its_share_is_still_delivered() {
+    let mut queue = Queue::on_small_broker(&[("priority.max", "9")]);
+    queue.press(Pressure::full(StateKind::Backlogs));
+    queue.send(&[PLAIN]);
+    queue.send_ranked(200);
+    assert!(queue.state_bytes(StateKind::Backlogs) >= 200 * 64);
+
+    assert_eq!(queue.accept_all(), 201);
+}
+
+#[test]
+fn a_backlog_above_a_lowered_limit_is_still_delivered() {
+    let mut queue = Queue::with(&[("priority.max", "9")]);
+    queue.send_ranked(200);
+    queue.broker.pass(200);
+
+    queue.broker.options.queue_state_bytes_max = 2 << 10;
+    assert_eq!(queue.restarted().accept_all(), 200);
+}
+
+#[test]
+fn discards_do_not_stop_deliveries_under_pressure() {
+    let mut queue = Queue::on_small_broker(&[("dead.letters", "discard")]);
+    queue.press(Pressure::full(StateKind::Backlogs));
+    queue.send(&[PLAIN; 600]);
+    for _ in 0..300 {
+        let tokens = queue.pull(2);
+        assert_eq!(tokens.len(), 2);
+        assert_eq!(queue.ack(Verdict::Accept, &tokens[..1]) + queue.ack(Verdict::Reject, &tokens[1..]), 0);
     }
-    assert_eq!(accepted_count, 200);
+}
+
+#[test]
+fn dead_letters_stop_first_deliveries_under_pressure() {
+    let mut queue = Queue::on_small_broker(&[("dead.letters", "keep")]);
+    queue.press(Pressure::full(StateKind::Backlogs));
+    queue.send(&[PLAIN; 600]);
+    let mut rejected_count = 0;
+    while let tokens @ [_, _] = &queue.pull(2)[..] {
+        assert_eq!(queue.ack(Verdict::Accept, &tokens[..1]) + queue.ack(Verdict::Reject, &tokens[1..]), 0);
+        rejected_count += 1;
+    }
+    assert!((32..64).contains(&rejected_count), "{rejected_count}");
+
+    queue.press(Pressure::NONE);
+    assert_eq!(queue.accept_all(), 600 - 2 * rejected_count);
 }
