@@ -9,7 +9,7 @@ use crate::permission::Permission;
 use foldhash::HashMap;
 use mq_model::access::{ADMINISTRATOR_TAG, HostPermission, Operation, ResourceType, User};
 use mq_model::pattern::PartialPattern;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The name by which RabbitMQ's permissions know the default exchange.
 const DEFAULT_EXCHANGE: &str = "amq.default";
@@ -18,16 +18,16 @@ const DEFAULT_EXCHANGE: &str = "amq.default";
 pub(crate) struct HostRights {
     by_host: HashMap<String, Patterns>,
     /// The patterns for writing and for reading routing keys, by virtual host and exchange.
-    routing_keys: HashMap<String, HashMap<String, [LazyPattern; 2]>>,
+    routing_keys: HashMap<String, HashMap<String, [Arc<LazyPattern>; 2]>>,
     tags: Vec<String>,
     pub(crate) is_rabbitmq_user: bool,
     is_from_rabbitmq: bool,
 }
 
 struct Patterns {
-    configure: LazyPattern,
-    write: LazyPattern,
-    read: LazyPattern,
+    configure: Arc<LazyPattern>,
+    write: Arc<LazyPattern>,
+    read: Arc<LazyPattern>,
 }
 
 /// A pattern that is compiled at its first use, since each change of access makes the rights of all users anew.
@@ -36,15 +36,22 @@ struct LazyPattern {
     compiled: OnceLock<Option<PartialPattern>>,
 }
 
+/// The patterns of all users by their text. A compiled pattern takes kilobytes, and thousands of users can have the same one.
+#[derive(Default)]
+pub(crate) struct SharedPatterns(HashMap<String, Arc<LazyPattern>>);
+
 impl HostRights {
-    pub(crate) fn of(name: &str, user: &User) -> HostRights {
-        let by_host =
-            user.permissions.iter().map(|(host, permission)| (host.clone(), Patterns::of(permission)));
+    pub(crate) fn of(name: &str, user: &User, shared: &mut SharedPatterns) -> HostRights {
         let mut routing_keys = HashMap::<String, HashMap<_, _>>::default();
         for permission in &user.topic_permissions {
             let of_host = routing_keys.entry(permission.host.clone()).or_default();
-            of_host.insert(permission.exchange.clone(), permission.patterns_for(name).map(LazyPattern::new));
+            of_host
+                .insert(permission.exchange.clone(), permission.patterns_for(name).map(|it| shared.get(&it)));
         }
+        let by_host = user
+            .permissions
+            .iter()
+            .map(|(host, permission)| (host.clone(), Patterns::of(permission, shared)));
         HostRights {
             by_host: by_host.collect(),
             routing_keys,
@@ -119,20 +126,23 @@ impl HostRights {
 }
 
 impl Patterns {
-    fn of(permission: &HostPermission) -> Patterns {
+    fn of(permission: &HostPermission, shared: &mut SharedPatterns) -> Patterns {
         Patterns {
-            configure: LazyPattern::new(permission.configure.clone()),
-            write: LazyPattern::new(permission.write.clone()),
-            read: LazyPattern::new(permission.read.clone()),
+            configure: shared.get(&permission.configure),
+            write: shared.get(&permission.write),
+            read: shared.get(&permission.read),
         }
     }
 }
 
-impl LazyPattern {
-    fn new(text: String) -> LazyPattern {
-        LazyPattern { text, compiled: OnceLock::new() }
+impl SharedPatterns {
+    fn get(&mut self, text: &str) -> Arc<LazyPattern> {
+        let new = || Arc::new(LazyPattern { text: text.to_owned(), compiled: OnceLock::new() });
+        Arc::clone(self.0.entry(text.to_owned()).or_insert_with(new))
     }
+}
 
+impl LazyPattern {
     fn matches(&self, name: &str) -> bool {
         match self.text.as_str() {
             "" => false,
@@ -142,5 +152,26 @@ impl LazyPattern {
                 compiled.as_ref().is_some_and(|pattern| pattern.matches(name))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_with_the_same_pattern_share_its_compiled_form() {
+        let permission = HostPermission {
+            write: r"^app\.".to_owned(),
+            read: r"^log\.".to_owned(),
+            ..HostPermission::default()
+        };
+        let user = User { permissions: [("/".to_owned(), permission)].into(), ..User::default() };
+        let mut shared = SharedPatterns::default();
+        let [ada, bob] = ["ada", "bob"].map(|name| HostRights::of(name, &user, &mut shared));
+
+        assert!(ada.by_host["/"].write.matches("app.orders"));
+        assert!(bob.by_host["/"].write.compiled.get().is_some());
+        assert!(!bob.by_host["/"].read.matches("app.orders"));
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::amqp_action::Audience;
 use crate::amqp_name::may_match_host;
-use crate::host_rights::HostRights;
+use crate::host_rights::{HostRights, SharedPatterns};
 use crate::password::Hash;
 use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
@@ -105,6 +105,7 @@ impl Policy {
                 Subject::Everybody => everybody = Arc::clone(rule_set),
             }
         }
+        let mut patterns = SharedPatterns::default();
         let users = access.users.iter().map(|(name, user)| {
             let of_roles = user.roles.iter().filter_map(|role| roles.get(role).cloned());
             let compiled = CompiledUser {
@@ -115,7 +116,7 @@ impl Policy {
                     .as_ref()
                     .map(|keys| [keys.sha256.salt.clone(), keys.sha512.salt.clone()]),
                 quota: user.quota,
-                host_rights: HostRights::of(name, user),
+                host_rights: HostRights::of(name, user, &mut patterns),
             };
             (name.clone(), compiled)
         });
