@@ -162,11 +162,10 @@ impl History {
             add(Metric::LagSeconds, None, &group, lag.ms.map_or(f64::NAN, |ms| ms as f64 / 1e3));
             add(Metric::LagRecords, None, &group, lag.records.map_or(f64::NAN, |count| count as f64));
         }
-        let queues = totals::of_queues(&self.node, |_, _| true);
         let mut rates = self.queue_rates.lock();
-        *rates = rates.after(&queues, elapsed);
+        *rates = rates.after(&self.node, &image, elapsed);
         drop(rates);
-        for queue in queues {
+        for queue in totals::of_queues(&self.node, |_, _| true) {
             let topic = TopicId::from_slice(&queue.topic_id);
             if topic.and_then(|id| image.topics.get(&id)).is_none_or(|topic| image.is_exclusive(topic)) {
                 continue;

@@ -1,47 +1,74 @@
 //! How fast the queues that this broker leads deliver records, and have them accepted: the growth of their counters between
 //! the last two samples.
+//!
+//! Each partition's counters are compared separately. Their sum falls when this broker stops leading one of them, which
+//! could not be told from a new leader that counts from 0.
 
-use mq_peer::wire::response::{Flow, QueueTotals};
+use mq_model::image::Image;
+use mq_node::Node;
+use mq_peer::wire::response::QueueTotals;
+use mq_types::QuorumId;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// The last sample of each queue that has delivered anything, by the id of its topic and its group.
-#[derive(Default)]
-pub(super) struct QueueRates(HashMap<(Vec<u8>, String), Sample>);
+/// A queue, by the id of its topic and its group.
+type QueueName = (Vec<u8>, String);
 
-#[derive(Clone, Copy, Default)]
-struct Sample {
-    delivered: Flow,
-    accepted: Flow,
+/// The last sample of the queues that have delivered anything.
+#[derive(Default)]
+pub(super) struct QueueRates {
+    /// By partition and the id of the queue.
+    counts: HashMap<(QuorumId, u64), Counts>,
+    growth: HashMap<QueueName, Counts>,
+    elapsed: Duration,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Counts {
+    delivered: u64,
+    accepted: u64,
 }
 
 impl QueueRates {
-    /// The rates after a sample that was taken `elapsed` after the last one.
-    pub(super) fn after(&self, queues: &[QueueTotals], elapsed: Duration) -> QueueRates {
-        let grown = |before: Flow, now: Option<Flow>| {
-            let count = now.unwrap_or_default().count;
-            // A new leader counts from 0.
-            let growth = count.checked_sub(before.count).unwrap_or(count);
-            Flow { count, per_second: growth as f64 / elapsed.as_secs_f64() }
-        };
-        let samples = queues.iter().map(|queue| {
-            let before = self.of(queue);
-            let delivered = grown(before.delivered, queue.delivered);
-            let accepted = grown(before.accepted, queue.accepted);
-            ((queue.topic_id.clone(), queue.group.clone()), Sample { delivered, accepted })
-        });
-        QueueRates(samples.filter(|(_, sample)| sample.delivered.count + sample.accepted.count > 0).collect())
+    /// Takes a sample, `elapsed` after this one.
+    pub(super) fn after(&self, node: &Node, image: &Image, elapsed: Duration) -> QueueRates {
+        let mut next = QueueRates { elapsed, ..QueueRates::default() };
+        for topic in image.topics.values().filter(|topic| !topic.queues.is_empty()) {
+            let groups = HashMap::<_, _>::from_iter(topic.queues.iter().map(|(group, it)| (it.id, group)));
+            for quorum in topic.partitions.iter().map(|partition| partition.quorum) {
+                for summary in node.views.queues.of(quorum) {
+                    let Some(&group) = groups.get(&summary.queue) else { continue };
+                    let totals = summary.totals;
+                    let counts =
+                        Counts { delivered: totals.delivered, accepted: totals.ack_ages.iter().sum() };
+                    next.add(self, (topic.id.0.to_vec(), group.clone()), (quorum, summary.queue), counts);
+                }
+            }
+        }
+        next
+    }
+
+    /// Adds the counters of one partition of a queue to a new sample.
+    fn add(&mut self, last: &QueueRates, name: QueueName, partition: (QuorumId, u64), counts: Counts) {
+        if counts == Counts::default() {
+            return;
+        }
+        self.counts.insert(partition, counts);
+
+        // A new leader counts from 0.
+        let grown = |before: u64, now: u64| now.checked_sub(before).unwrap_or(now);
+        let before = last.counts.get(&partition).copied().unwrap_or_default();
+        let growth = self.growth.entry(name).or_default();
+        growth.delivered += grown(before.delivered, counts.delivered);
+        growth.accepted += grown(before.accepted, counts.accepted);
     }
 
     /// Gives a queue's flows their rates.
     pub(super) fn fill_in(&self, queue: &mut QueueTotals) {
-        let sample = self.of(queue);
-        queue.delivered.get_or_insert_default().per_second = sample.delivered.per_second;
-        queue.accepted.get_or_insert_default().per_second = sample.accepted.per_second;
-    }
-
-    fn of(&self, queue: &QueueTotals) -> Sample {
-        self.0.get(&(queue.topic_id.clone(), queue.group.clone())).copied().unwrap_or_default()
+        let Some(growth) = self.growth.get(&(queue.topic_id.clone(), queue.group.clone())) else { return };
+        let rate = |count: u64| count as f64 / self.elapsed.as_secs_f64();
+        queue.delivered.get_or_insert_default().per_second = rate(growth.delivered);
+        queue.accepted.get_or_insert_default().per_second = rate(growth.accepted);
     }
 }
 
@@ -49,15 +76,30 @@ impl QueueRates {
 mod tests {
     use super::*;
 
+    /// The delivery rates of a queue whose partitions have these counts, in samples that are five seconds apart.
+    fn rates(samples: &[&[u64]]) -> Vec<f64> {
+        let mut last = QueueRates::default();
+        let rates = samples.iter().map(|counts| {
+            let mut next = QueueRates { elapsed: Duration::from_secs(5), ..QueueRates::default() };
+            for (quorum, &delivered) in (0..).map(QuorumId).zip(*counts) {
+                next.add(&last, QueueName::default(), (quorum, 1), Counts { delivered, accepted: 0 });
+            }
+            last = next;
+
+            let mut queue = QueueTotals::default();
+            last.fill_in(&mut queue);
+            queue.delivered.unwrap_or_default().per_second
+        });
+        rates.collect()
+    }
+
     #[test]
     fn a_rate_is_the_growth_since_the_last_sample_or_since_a_new_leader_began() {
-        let mut rates = QueueRates::default();
-        for (count, expected) in [(50, 10.0), (60, 2.0), (60, 0.0), (5, 1.0)] {
-            let mut queue =
-                QueueTotals { delivered: Some(Flow { count, per_second: 0.0 }), ..Default::default() };
-            rates = rates.after(std::slice::from_ref(&queue), Duration::from_secs(5));
-            rates.fill_in(&mut queue);
-            assert_eq!(queue.delivered, Some(Flow { count, per_second: expected }));
-        }
+        assert_eq!(rates(&[&[50], &[60], &[60], &[5]]), [10.0, 2.0, 0.0, 1.0]);
+    }
+
+    #[test]
+    fn losing_one_of_several_partitions_causes_no_spike() {
+        assert_eq!(rates(&[&[500, 500], &[500, 500], &[505]]), [200.0, 0.0, 1.0]);
     }
 }

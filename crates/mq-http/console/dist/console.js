@@ -14976,8 +14976,8 @@ var SECOND_UNITS = [
   { size: 86400, suffix: " days" }
 ];
 function perSecond([first, ...others]) {
-  const rate = ({ size, suffix }) => ({ size, suffix: `${suffix}/s` });
-  return [rate(first), ...others.map(rate)];
+  const rate2 = ({ size, suffix }) => ({ size, suffix: `${suffix}/s` });
+  return [rate2(first), ...others.map(rate2)];
 }
 function unitOf(units, top2) {
   return units.findLast(({ size }) => size <= top2) ?? units[0];
@@ -15875,52 +15875,16 @@ function Resolutions({ companion, handle, subject }) {
 }
 
 // src/pages/queue_rates.tsx
-var SETTLING_MS = 11e3;
-var TOLERANCE_FACTOR = 2;
 var LISTED_QUEUES_MAX = 1e3;
-async function observe({ topic, group }, options) {
-  const [{ queues }, { partitions }] = await Promise.all([
-    api.stats.listQueueTraffic(
-      { topic, page: { nameContains: `${topic}/${group}`, pageSize: LISTED_QUEUES_MAX } },
-      options
-    ),
-    api.queue.describeQueue({ topic, group }, options)
-  ]);
-  const { topics } = await api.cluster.describeCluster({ topics: [topic], omitReplicas: true }, options);
-  return {
-    atMs: performance.now(),
-    leaders: topics[0]?.partitions.map((it2) => `${it2.leaderId}/${it2.leaderEpoch}`).join() ?? "",
-    deliveredCounts: partitions.map((it2) => it2.deliveredCount),
-    traffic: queues.find((it2) => it2.stats?.group === group)
-  };
+function rate(perSecond2) {
+  return perSecond2 === void 0 ? "unknown" : `${count(perSecond2)}/s`;
 }
-function hasRestarted(before, now) {
-  const hasFallen = now.deliveredCounts.some((value, index) => value < (before.deliveredCounts[index] ?? 0n));
-  return hasFallen || before.leaders !== now.leaders;
-}
-function credibleRate(first, now) {
-  const elapsedMs = now.atMs - first.atMs;
-  if (elapsedMs >= SETTLING_MS || now.deliveredCounts.length === 1) return Number.POSITIVE_INFINITY;
-  if (elapsedMs === 0) return 0;
-  const total = ({ deliveredCounts }) => deliveredCounts.reduce((sum, it2) => sum + it2, 0n);
-  return Math.ceil(TOLERANCE_FACTOR * Number(total(now) - total(first)) * 1e3 / elapsedMs);
-}
-function Rate({ value, max: max2 = Number.POSITIVE_INFINITY }) {
-  if (value === void 0) return /* @__PURE__ */ a4($, { children: "unknown" });
-  return value > max2 ? /* @__PURE__ */ a4("span", { class: "muted", children: "measuring\u2026" }) : /* @__PURE__ */ a4($, { children: [
-    count(value),
-    "/s"
-  ] });
-}
-function QueueRates({ queue }) {
-  const stable = _2(void 0);
-  const { data, failure } = usePoll(async (options) => {
-    const last = await observe(queue, options);
-    const first = stable.current && !hasRestarted(stable.current.last, last) ? stable.current.first : last;
-    stable.current = { first, last };
-    return { traffic: last.traffic, rateMax: credibleRate(first, last) };
+function QueueRates({ queue: { topic, group } }) {
+  const { data, failure } = usePoll((options) => {
+    const page = { nameContains: `${topic}/${group}`, pageSize: LISTED_QUEUES_MAX };
+    return api.stats.listQueueTraffic({ topic, page }, options);
   }, []);
-  const traffic = failure ? void 0 : data?.traffic;
+  const traffic = failure ? void 0 : data?.queues.find((it2) => it2.stats?.group === group);
   const isLoaded = (data ?? failure) !== void 0 || void 0;
   const ageMs = traffic?.stats?.oldestAgeMs;
   return /* @__PURE__ */ a4($, { children: [
@@ -15932,9 +15896,9 @@ function QueueRates({ queue }) {
       Tiles,
       {
         tiles: {
-          Published: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.recordsInPerSecond }),
-          Delivered: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.deliveredPerSecond, max: data?.rateMax }),
-          Acknowledged: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.acceptedPerSecond, max: data?.rateMax }),
+          Published: isLoaded && rate(traffic?.recordsInPerSecond),
+          Delivered: isLoaded && rate(traffic?.deliveredPerSecond),
+          Acknowledged: isLoaded && rate(traffic?.acceptedPerSecond),
           "Oldest record": isLoaded && (ageMs === 0n ? "none" : /* @__PURE__ */ a4(Lag, { ms: ageMs }))
         }
       }

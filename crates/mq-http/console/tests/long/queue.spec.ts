@@ -35,7 +35,7 @@ test("a queue shows its rates, and no spike after a leader change", async ({ pag
   const seen = new Set<string>();
   for (const deadline = Date.now() + 15_000; Date.now() < deadline; await setTimeout(100))
     for (const tab of [page, late]) for (const label of RATES) seen.add(await tile(tab, label).textContent());
-  expect([...seen].filter((text) => !["0/s", "measuring…", "unknown", "–"].includes(text))).toEqual([]);
+  expect([...seen].filter((text) => !["0/s", "unknown", "–"].includes(text))).toEqual([]);
   for (const label of RATES) await expect(tile(page, label)).toHaveText("0/s");
 });
 
