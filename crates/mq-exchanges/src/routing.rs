@@ -13,9 +13,8 @@ pub use hop::Hop;
 use crate::arguments::is_same;
 use crate::message::Message;
 use budget::Budget;
-use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
-use mq_broker::amqp::{alternate_exchange, stored};
+use mq_broker::amqp::{alternate_exchange, stored, stored_text};
 use mq_broker::image::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -223,11 +222,7 @@ impl<'a, 'm> Search<'a, 'm> {
 
 /// The type by which an exchange that delays routes; `None`: it does not delay.
 pub(crate) fn delayed_type(exchange: &Exchange) -> Option<String> {
-    if exchange.kind == DELAYED { text_in(&exchange.arguments, DELAYED_TYPE) } else { None }
-}
-
-fn text_in(table: &Bytes, name: &str) -> Option<String> {
-    stored(table).get(name).and_then(Value::as_str).map(str::to_owned)
+    if exchange.kind == DELAYED { stored_text(&exchange.arguments, DELAYED_TYPE) } else { None }
 }
 
 /// Of headers with the same name, the first counts.

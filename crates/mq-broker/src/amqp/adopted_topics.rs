@@ -12,10 +12,14 @@ use mq_model::access::{DEFAULT_HOST, Mode};
 use mq_model::image::{ActingUser, Host, Image};
 use std::collections::BTreeSet;
 
+/// The text of one of the arguments that the image holds.
+pub fn stored_text(arguments: &Bytes, name: &str) -> Option<String> {
+    stored(arguments).get(name).and_then(Value::as_str).map(str::to_owned)
+}
+
 /// The alternate exchange of an exchange. The exchange's own argument counts before its policy.
 pub fn alternate_exchange(host: &Host, name: &str) -> Option<String> {
-    let named_in =
-        |table: &Bytes| stored(table).get(ALTERNATE_EXCHANGE).and_then(Value::as_str).map(str::to_owned);
+    let named_in = |table| stored_text(table, ALTERNATE_EXCHANGE);
     host.exchanges.get(name).and_then(|exchange| named_in(&exchange.arguments)).or_else(|| {
         let (_, policy) = host.policies.applying_to(name, PolicyTarget::Exchange)?;
         named_in(&policy.definition)

@@ -15,7 +15,7 @@ mod user_ids;
 
 pub use crate::audit::amqp_arguments as arguments_text;
 pub use crate::queueing::Publisher;
-pub use adopted_topics::alternate_exchange;
+pub use adopted_topics::{alternate_exchange, stored_text};
 pub use dead_letter_exchange::DeadLetterExchange;
 pub(crate) use exchange_calls::AttachedExchanges;
 pub use exchange_calls::{DeadLetter, ExchangeCalls, QueuedCopies};

@@ -58,14 +58,14 @@ fn plain_route(host: &Host, message: &Message) -> (Vec<String>, bool) {
             continue;
         };
         is_delayed |= exchange.kind == DELAYED;
-        let kind = text_in(&exchange.arguments, DELAYED_TYPE).unwrap_or_else(|| exchange.kind.clone());
+        let kind = stored_text(&exchange.arguments, DELAYED_TYPE).unwrap_or_else(|| exchange.kind.clone());
         let matched = Vec::from_iter(host.bindings.of(&name).filter(|it| match kind.as_str() {
             "direct" => keys(message).any(|key| it.key == key),
             "topic" => keys(message).any(|key| plain_matches_topic(&it.key, key)),
             "headers" => plain_matches_headers(&stored(&it.arguments), message),
             _ => true,
         }));
-        pending.extend(text_in(&exchange.arguments, ALTERNATE_EXCHANGE).filter(|_| matched.is_empty()));
+        pending.extend(stored_text(&exchange.arguments, ALTERNATE_EXCHANGE).filter(|_| matched.is_empty()));
         for binding in matched {
             match binding.is_to_exchange {
                 true => pending.push(binding.destination.clone()),
