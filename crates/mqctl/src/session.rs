@@ -116,7 +116,7 @@ impl Session {
     pub async fn waiting_reason(&self) -> String {
         match tokio::time::timeout(HEALTH_CHECK_TIMEOUT, self.client.check_health()).await {
             Ok(Ok(health)) => match health.findings.first() {
-                Some(finding) => format!("{}: {}", finding.subject, finding.message),
+                Some(finding) => format!("health reports {}: {}", finding.subject, finding.message),
                 None => format!("{} answers, but has not done this yet", self.client.endpoint()),
             },
             Ok(Err(error)) => error.to_string(),

@@ -80,11 +80,11 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
     stopped?;
     say(&format!(
         "\n{} Try next:\n  \
-           mqd                                              serves; its data lies in ./mq-data\n  \
+           mqd                                              starts a broker with its data in ./mq-data\n  \
            mqctl topic create hello --partitions 3          in another terminal\n  \
            echo 'hello, world' | mqctl produce hello\n  \
            mqctl consume hello -o start:end\n",
-        good(if demo.serve { "The demo has ended, and its data is deleted." } else { "All was right." })
+        good(if demo.serve { "The demo has ended, and its data is deleted." } else { "All checks passed." })
     ));
     Ok(())
 }

@@ -127,7 +127,10 @@ impl Scene<'_> {
         let remedy = if matches!(error, ArchiveError::NoRoom { .. }) {
             "then repeat this command".to_owned()
         } else if !silent.is_empty() {
-            format!("start the brokers of {}", Backup::sum_up(&silent))
+            format!(
+                "start the brokers of {}, or free their disks if they are running",
+                Backup::sum_up(&silent)
+            )
         } else {
             "repair the store or restore access to it".to_owned()
         };

@@ -254,7 +254,12 @@ async fn a_watch_prints_changes_only_and_outlives_the_broker() {
 #[tokio::test]
 async fn a_command_that_waits_says_what_is_wrong_with_the_cluster() {
     let cluster = Cluster { hangs: true, ..Cluster::finding(&[Some(v1::Severity::Error); 3]) };
-    cluster.start().await.start("cluster info").said_until("still waiting: t/2: no leader\n").await;
+    cluster
+        .start()
+        .await
+        .start("cluster info")
+        .said_until("still waiting: health reports t/2: no leader\n")
+        .await;
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ fn the_demo_shows_every_line_of_the_readme_read_back_and_leaves_nothing_behind()
     let lines = readme.lines().count();
     let plural = if lines == 1 { "" } else { "s" };
     assert!(said.contains(&format!("{lines} line{plural}, byte for byte, in order: all equal")), "{said}");
-    assert!(said.contains("All was right.") && said.contains("mqctl consume hello"), "{said}");
+    assert!(said.contains("All checks passed.") && said.contains("mqctl consume hello"), "{said}");
     assert!(!said.contains('\x1b'), "no colours where nobody sees them: {said:?}");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the temporary directory is gone");
 }
