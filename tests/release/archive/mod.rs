@@ -52,7 +52,7 @@ pub(crate) fn files(dir: &Path, part: &str) -> Vec<PathBuf> {
 }
 
 /// Those of the [`files`] that contain this text.
-fn files_with(dir: &Path, part: &str, text: &str) -> Vec<PathBuf> {
+pub(crate) fn files_with(dir: &Path, part: &str, text: &str) -> Vec<PathBuf> {
     let mut found = files(dir, part);
     found.retain(|path| {
         std::fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|it| it == text.as_bytes()))
