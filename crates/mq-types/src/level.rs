@@ -22,7 +22,7 @@ pub struct Levels {
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
-    /// The level after it. docs/operate/upgrade.md lists what waits for each level.
+    /// The level after it. docs/reference/levels.md lists what waits for each level.
     pub const SECOND: Level = Level(2);
     /// The level after that.
     pub const THIRD: Level = Level(3);
