@@ -32,6 +32,8 @@ pub(crate) struct SimContext {
     pub(crate) disk_loss: DiskLossPolicy,
     /// The newest metadata that any broker has had, even if no process that runs now has it.
     pub(crate) newest_image: Arc<Image>,
+    /// When an engine last began a turn without knowing that groups may mix their protocols, in microseconds.
+    pub(crate) last_unmixed_turn_us: u64,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.
     pub(crate) outgoing: Vec<Outgoing>,

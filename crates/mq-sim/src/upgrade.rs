@@ -13,9 +13,10 @@ use crate::context::SimContext;
 use crate::liveness::wait;
 use crate::random::Random;
 use crate::run_config::{RunConfig, Scenario};
+use crate::shard::Shard;
 use crate::world::World;
 use crate::{sometimes, stored_files};
-use mq_engine::{Effect, PeerMessage};
+use mq_engine::{Effect, Input, PeerMessage};
 use mq_model::archive::ARCHIVE;
 use mq_model::image::Image;
 use mq_types::{Level, Levels};
@@ -113,6 +114,27 @@ impl Broker {
             return Err(format!("U2: broker {} has a journal at level {level}", broker_id(self.index)));
         }
         Ok(())
+    }
+}
+
+/// Follows the level of a shard that begins a turn with these inputs.
+pub(crate) fn note_inputs(shard: &mut Shard, inputs: &[Input], context: &mut SimContext) {
+    if shard.level < Some(Level::SECOND) {
+        context.last_unmixed_turn_us = context.now_us();
+    }
+    for input in inputs {
+        if let Input::Image(image) = input {
+            shard.level = Some(image.level);
+        }
+    }
+}
+
+/// Follows the level of a shard that has ended a turn with these effects.
+pub(crate) fn note_effects(shard: &mut Shard, effects: &[Effect]) {
+    for effect in effects {
+        if let Effect::Image(image) = effect {
+            shard.level = Some(image.level);
+        }
     }
 }
 

@@ -54,6 +54,7 @@ impl World {
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
+            last_unmixed_turn_us: 0,
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
         };

@@ -238,8 +238,11 @@ impl MigratingGroup {
             ) => {
                 return self.replace(slot, context);
             }
+            // The refusal is correct only if the request can have reached an engine that had not learned of the raise.
             Err(Error::GroupKindMismatch { problem, .. })
-                if self.has_begun_unmixed && problem.contains("raise-level") =>
+                if self.has_begun_unmixed
+                    && asked.sent_us <= context.last_unmixed_turn_us
+                    && problem.contains("raise-level") =>
             {
                 return self.replace(slot, context);
             }
