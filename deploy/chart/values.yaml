@@ -2,6 +2,10 @@
 image: ""
 imagePullSecrets: []
 
+# The beginning of all object names, written RELEASE below. Empty: the name of the release, followed by -mq in a subchart.
+# Changing it creates a new, empty cluster.
+fullnameOverride: ""
+
 # The number of brokers. To reduce it, follow the steps that `helm upgrade` prints.
 replicas: 3
 

@@ -179,6 +179,34 @@ def scale_up_and_down(mq, values):
     mq.wait_for_brokers(3)
 
 
+def reinstall(mq, values):
+    """The probes must not depend on the initial password, and the kept volumes must fit the kept secrets."""
+    secrets = mq.secrets()
+    mq.local("user alter admin --new-password-file /passwords/billing")
+    mq.run("helm", "uninstall", "mq")
+    wait_for("the end of the brokers", lambda: not mq.pod_ids())
+    mq.upgrade(values)
+    mq.wait_for_brokers(3)
+    assert mq.secrets() == secrets
+    assert "orders" in mq.client("topic list", password="a long password").stdout
+
+
+def render_names(mq):
+    """As a subchart, it must leave the release's name to its parent."""
+    parent = mq.api.directory / "parent"
+    (parent / "charts").mkdir(parents=True)
+    shutil.copy(mq.chart, parent / "charts")
+    dependency = {"name": "mq", "version": "*", "condition": "mq.enabled"}
+    (parent / "Chart.yaml").write_text(
+        json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]})
+    )
+    rendered = mq.run("helm", "template", "shop", str(parent), "--set=mq.image=mq,mq.enabled=true").stdout
+    assert "name: shop-mq\n" in rendered and "name: shop\n" not in rendered
+
+    for name in ["a" * 47, "1shop", "my.shop"]:
+        assert "set fullnameOverride" in mq.run("helm", "template", name, mq.chart, "--set=image=mq", check=False).stderr
+
+
 def adopt_the_older_manifest(mq):
     """The claims of this namespace get no volumes, so its pods never start, and only the objects are compared."""
     namespace = "older"
@@ -205,6 +233,7 @@ def check(image, chart, directory):
     api.start()
     api.create_namespace(NAMESPACE)
     mq = Installation(api, image, chart)
+    render_names(mq)
     adopt_the_older_manifest(mq)
     print("an installation from the older manifest keeps its objects and volumes", flush=True)
 
@@ -219,6 +248,8 @@ def check(image, chart, directory):
         scale_up_and_down(mq, values)
         assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
         print("a fourth broker was added, and removed only after its data had moved", flush=True)
+        reinstall(mq, values)
+        print("a changed password and the data have survived an uninstall", flush=True)
     finally:
         (directory / "events.log").write_text(mq.run("kubectl", "get", "events,pods", check=False).stdout)
 

@@ -65,7 +65,9 @@ def start(api, image, count):
 
     wait_for("the nodes", are_ready)
     api.spawn("kube-proxy --kubeconfig=kubeconfig --hostname-override=node-1 --conntrack-max-per-core=0")
-    (api.directory / "Corefile").write_text(f".:53 {{\nbind {ADDRESS}\nkubernetes cluster.local {{\nkubeconfig kubeconfig\n}}\n}}\n")
+    (api.directory / "Corefile").write_text(
+        f".:53 {{\nbind {ADDRESS}\nkubernetes cluster.local {{\nkubeconfig kubeconfig\n}}\n}}\n"
+    )
     api.spawn("coredns")
 
 

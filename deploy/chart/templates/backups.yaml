@@ -5,7 +5,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $.Release.Name }}-backups-{{ sha256sum $pod | trunc 8 }}
+  name: {{ include "mq.name" $ }}-backups-{{ sha256sum $pod | trunc 8 }}
 spec:
   backoffLimit: 100 # it fails until the brokers are ready and have the store
   template:
@@ -24,7 +24,7 @@ spec:
       image: {{ .Values.image }}
       command: [mqctl]
       args:
-        - --brokers={{ .Release.Name }}:9650
+        - --brokers={{ include "mq.name" . }}:9650
         - --ca=/secrets/ca.crt
         - --user=admin
         - --password-file=/secrets/admin.password

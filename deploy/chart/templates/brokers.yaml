@@ -1,4 +1,4 @@
-{{- $name := .Release.Name }}
+{{- $name := include "mq.name" . }}
 {{- $isGenerated := eq .Values.tls.source "generated" }}
 {{- $external := .Values.externalKafka.domain -}}
 apiVersion: apps/v1

@@ -5,13 +5,13 @@
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ $.Release.Name }}-{{ $id }}
+  name: {{ include "mq.name" $ }}-{{ $id }}
 spec:
-  secretName: {{ $.Release.Name }}-{{ $id }}
+  secretName: {{ include "mq.name" $ }}-{{ $id }}
   issuerRef: {{ toJson $.Values.tls.issuerRef }}
-  commonName: {{ $.Release.Name }}-{{ $id }}
+  commonName: {{ include "mq.name" $ }}-{{ $id }}
   dnsNames: {{ include "mq.hosts" $ | splitList "," | toJson }}
-  uris: ["urn:mq:{{ $.Release.Namespace }}.{{ $.Release.Name }}:broker:{{ $id }}"]
+  uris: ["urn:mq:{{ $.Release.Namespace }}.{{ include "mq.name" $ }}:broker:{{ $id }}"]
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA}
 {{- end }}

@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "mq.name" . }}
 spec:
   maxUnavailable: 1
   selector:
@@ -13,7 +13,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "mq.name" . }}
 spec:
   podSelector:
     matchLabels: {{ include "mq.selector" . }}

@@ -5,7 +5,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "mq.name" $ }}
   labels: {{ toJson $prometheus.labels }}
 spec:
   selector:
@@ -14,7 +14,7 @@ spec:
     - port: admin
       scheme: https
       tlsConfig:
-        serverName: {{ $.Release.Name }}
+        serverName: {{ include "mq.name" $ }}
         ca:
           secret: {name: {{ include "mq.caSecret" $ }}, key: ca.crt}
       basicAuth:
@@ -30,7 +30,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "mq.name" $ }}
   labels: {{ toJson $prometheus.labels }}
 spec:
   {{- $.Files.Get "files/alerts.yaml" | nindent 2 }}

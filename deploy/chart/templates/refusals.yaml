@@ -1,5 +1,5 @@
 {{- /* Refuses the upgrades that would take data away from the cluster or cut its brokers off. It renders no object. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "mq.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- with $present := lookup "apps/v1" "StatefulSet" $namespace $name }}
 

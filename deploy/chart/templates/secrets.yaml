@@ -18,7 +18,7 @@ data: {{ $data | default (dict "admin.password" (randAlphaNum 32 | b64enc)) | to
 {{- $name := include "mq.caSecret" . }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 {{- if not $data }}
-{{- $ca := genCAWithKey (printf "%s CA" .Release.Name) 3650 (genPrivateKey "ecdsa") }}
+{{- $ca := genCAWithKey (printf "%s CA" (include "mq.name" .)) 3650 (genPrivateKey "ecdsa") }}
 {{- /* Helm writes the key as SEC 1, and mqctl reads PKCS #8. For the curve P-256, that is the same after a fixed header. */}}
 {{- $header := b64dec "MIGTAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBHk=" }}
 {{- $body := regexReplaceAll "-----[^-]+-----|\\s" $ca.Key "" | b64dec }}

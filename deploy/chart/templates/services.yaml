@@ -1,4 +1,4 @@
-{{- $name := .Release.Name -}}
+{{- $name := include "mq.name" . -}}
 # The address for clients: any broker that is ready.
 apiVersion: v1
 kind: Service

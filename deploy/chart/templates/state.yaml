@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-state
+  name: {{ include "mq.name" $ }}-state
 binaryData:
   file: {{ b64enc . }}
 {{- end }}
