@@ -38,6 +38,7 @@ mod policy;
 mod produce;
 mod produce_input;
 mod produce_keyed;
+mod produce_retention;
 mod produce_tally;
 mod profile;
 mod queue;

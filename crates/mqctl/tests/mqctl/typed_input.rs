@@ -68,6 +68,24 @@ fn configs_are_sent_without_their_units() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_delay_beyond_the_retention_is_warned_of() {
+    let (mqctl, _broker) = broker_after(&["topic create t -p 1"]).await;
+    for (configs, flags, is_warned) in [
+        ("retention.ms=1h", "--delay 30m", false),
+        ("retention.ms=1h", "--delay 2h", true),
+        ("retention.ms=1h", "--delay 2h --atomic", true),
+        ("retention.ms=1h", "--at 2100-01-01T00:00:00Z", true),
+        ("cleanup.policy=acked,delete", "--delay 2h", true),
+        ("cleanup.policy=acked", "--delay 2h", false),
+        ("cleanup.policy=delete --set retention.ms=-1", "--delay 2h", false),
+    ] {
+        mqctl.ok(&format!("topic alter t --set {configs}")).await;
+        let said = mqctl.says(&format!("produce t a {flags}")).await;
+        assert_eq!(said.contains("before these are due"), is_warned, "{configs} {flags}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn delayed_records_wait_and_ignored_headers_are_explained() {
     let (mqctl, _broker) = broker_after(&[
         "topic create t -p 1 -c retention.ms=7d",
