@@ -19,6 +19,15 @@ pub(super) enum Movable {
     All,
 }
 
+/// How an attempt to even out counts has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Unchanged,
+    Improved,
+    /// Improved until [`REJECTED_COUNT_MAX`] was reached.
+    CutShort,
+}
+
 /// Evens out each topic.
 pub(super) fn even_out_topics(spread: &mut Spread, role: Role, movable: Movable) {
     for topic in 0..spread.topics.len() {
@@ -29,8 +38,8 @@ pub(super) fn even_out_topics(spread: &mut Spread, role: Role, movable: Movable)
 }
 
 /// Evens out the brokers' totals, and makes no topic less even.
-pub(super) fn even_out_totals(spread: &mut Spread, role: Role, movable: Movable) {
-    Balancer::new(spread, role, movable, None).run();
+pub(super) fn even_out_totals(spread: &mut Spread, role: Role, movable: Movable) -> Outcome {
+    Balancer::new(spread, role, movable, None).run()
 }
 
 struct Balancer<'a> {
@@ -80,21 +89,28 @@ impl<'a> Balancer<'a> {
     }
 
     /// Each path lowers the sum of the squares of the counts, so the passes end.
-    fn run(mut self) {
-        while self.pass() {}
+    fn run(mut self) -> Outcome {
+        let mut outcome = Outcome::Unchanged;
+        loop {
+            match self.pass() {
+                Outcome::Unchanged => return outcome,
+                Outcome::Improved => outcome = Outcome::Improved,
+                Outcome::CutShort => return Outcome::CutShort,
+            }
+        }
     }
 
-    /// Always narrows the widest gap, so that few shifts are needed. Returns whether another pass may find more.
+    /// Always narrows the widest gap, so that few shifts are needed.
     ///
     /// A failed search is expensive, so the brokers that it has reached form a *region*, and look for targets only there
     /// during the rest of the pass. A later shift may open a way out of the region, which the next pass finds.
-    fn pass(&mut self) -> bool {
+    fn pass(&mut self) -> Outcome {
         let mut regions = vec![self.spread.healthy.clone()];
         let mut region_of = vec![0; self.counts.len()];
         let mut sources = self.spread.healthy.clone();
         sources.retain(|broker| !self.offers[*broker].is_empty());
 
-        let mut has_shifted = false;
+        let mut outcome = Outcome::Unchanged;
         while let Some(source) = self.fullest(&sources) {
             let region = &regions[region_of[source]];
             let counts = region.iter().map(|broker| self.counts[*broker]);
@@ -108,9 +124,9 @@ impl<'a> Balancer<'a> {
                 Search::Found(path) => {
                     path.into_iter().for_each(|shift| self.apply(shift));
                     if self.topic.is_none() && self.rejected_count > REJECTED_COUNT_MAX {
-                        return false;
+                        return Outcome::CutShort;
                     }
-                    has_shifted = true;
+                    outcome = Outcome::Improved;
                 }
                 Search::Exhausted(reached) => {
                     assert!(reached.len() < region.len(), "regions shrink, so the pass ends");
@@ -123,7 +139,7 @@ impl<'a> Balancer<'a> {
                 }
             }
         }
-        has_shifted
+        outcome
     }
 
     fn fullest(&self, brokers: &[usize]) -> Option<usize> {

@@ -4,7 +4,7 @@
 //! earlier one. Each goal is first pursued with the shifts that cost nothing.
 
 use super::bytes::{Sizes, even_out_bytes};
-use super::counts::{Movable, even_out_topics, even_out_totals};
+use super::counts::{Movable, Outcome, even_out_topics, even_out_totals};
 use super::leaders::exchange_for_leaders;
 use super::spread::{Role, Shift, Spread};
 use std::collections::BTreeMap;
@@ -29,9 +29,25 @@ pub(super) fn balance(spread: &mut Spread, extent: Extent, sizes: Option<Sizes<'
         even_out_topics(spread, Role::Replica, Movable::All);
     }
     even_out_totals(spread, Role::Replica, Movable::Changed);
-    if extent == Extent::Cluster {
-        even_out_totals(spread, Role::Replica, Movable::All);
+    if extent < Extent::Cluster {
+        return pursue_later_goals(spread, extent, sizes);
     }
+
+    // The later goals keep the replica counts, but they exchange replicas, which can open a path that the racks had closed.
+    // Each repetition follows an improvement of the totals, so the loop ends.
+    let mut totals = even_out_totals(spread, Role::Replica, Movable::All);
+    pursue_later_goals(spread, extent, sizes);
+    while totals != Outcome::CutShort {
+        totals = even_out_totals(spread, Role::Replica, Movable::All);
+        if totals == Outcome::Unchanged {
+            break;
+        }
+        pursue_later_goals(spread, extent, sizes);
+    }
+}
+
+/// The goals that come after the replica counts.
+fn pursue_later_goals(spread: &mut Spread, extent: Extent, sizes: Option<Sizes<'_>>) {
     (0..spread.topics.len()).for_each(|topic| save_copies(spread, topic));
 
     if let Some(sizes) = sizes {

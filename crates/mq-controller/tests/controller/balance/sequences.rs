@@ -199,6 +199,7 @@ fn sample_of_random_changes_keeps_every_topic_even() {
     check(8, 100, 4);
     check(243, 30, 30); // even leaders need an exchange of replicas
     check(892, 12, 30); // saving a copy needs a third partition
+    check(27, 12, 30); // a later goal opens a path for the totals
 }
 
 #[test]
