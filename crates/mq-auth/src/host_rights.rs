@@ -137,8 +137,12 @@ impl Patterns {
 
 impl SharedPatterns {
     fn get(&mut self, text: &str) -> Arc<LazyPattern> {
-        let new = || Arc::new(LazyPattern { text: text.to_owned(), compiled: OnceLock::new() });
-        Arc::clone(self.0.entry(text.to_owned()).or_insert_with(new))
+        if let Some(known) = self.0.get(text) {
+            return Arc::clone(known);
+        }
+        let new = Arc::new(LazyPattern { text: text.to_owned(), compiled: OnceLock::new() });
+        self.0.insert(text.to_owned(), Arc::clone(&new));
+        new
     }
 }
 

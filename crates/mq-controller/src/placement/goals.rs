@@ -35,14 +35,15 @@ pub(super) fn balance(spread: &mut Spread, extent: Extent, sizes: Option<Sizes<'
 
     // The later goals keep the replica counts, but they exchange replicas, which can open a path that the racks had closed.
     // Each repetition follows an improvement of the totals, so the loop ends.
-    let mut totals = even_out_totals(spread, Role::Replica, Movable::All);
-    pursue_later_goals(spread, extent, sizes);
-    while totals != Outcome::CutShort {
-        totals = even_out_totals(spread, Role::Replica, Movable::All);
-        if totals == Outcome::Unchanged {
-            break;
+    for round in 0.. {
+        let totals = even_out_totals(spread, Role::Replica, Movable::All);
+        if round > 0 && totals == Outcome::Unchanged {
+            return;
         }
         pursue_later_goals(spread, extent, sizes);
+        if totals == Outcome::CutShort {
+            return;
+        }
     }
 }
 
