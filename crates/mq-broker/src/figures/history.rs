@@ -12,6 +12,7 @@ pub(crate) use store::{Key, Resolution, STEP_COUNT};
 
 use self::store::{Sample, Store};
 use crate::figures::metrics::Measured;
+use crate::figures::metrics::queues::led_queues;
 use crate::figures::queue_rates::QueueRates;
 use crate::figures::totals;
 use mq_node::{Node, wall_ms};
@@ -162,17 +163,15 @@ impl History {
             add(Metric::LagSeconds, None, &group, lag.ms.map_or(f64::NAN, |ms| ms as f64 / 1e3));
             add(Metric::LagRecords, None, &group, lag.records.map_or(f64::NAN, |count| count as f64));
         }
-        let mut rates = self.queue_rates.lock();
-        *rates = rates.after(&self.node, &image, elapsed);
-        drop(rates);
-        for queue in totals::of_queues(&self.node, |_, _| true) {
-            let topic = TopicId::from_slice(&queue.topic_id);
-            if topic.and_then(|id| image.topics.get(&id)).is_none_or(|topic| image.is_exclusive(topic)) {
-                continue;
-            }
-            add(Metric::ReadyRecords, topic, &queue.group, queue.ready_count as f64);
-            add(Metric::DeadRecords, topic, &queue.group, queue.dead_count as f64);
+
+        let queues = led_queues(&image, &self.node.views, |_| true);
+        for queue in queues.iter().filter(|queue| !image.is_exclusive(&image.topics[&queue.topic_id])) {
+            let topic = Some(queue.topic_id);
+            add(Metric::ReadyRecords, topic, queue.group, queue.sum(|it| it.ready_count) as f64);
+            add(Metric::DeadRecords, topic, queue.group, queue.sum(|it| it.dead_count) as f64);
         }
+        let mut rates = self.queue_rates.lock();
+        *rates = rates.after(&queues, elapsed);
         sample
     }
 }

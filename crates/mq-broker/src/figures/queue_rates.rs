@@ -4,8 +4,7 @@
 //! Each partition's counters are compared separately. Their sum falls when this broker stops leading one of them, which
 //! could not be told from a new leader that counts from 0.
 
-use mq_model::image::Image;
-use mq_node::Node;
+use crate::figures::metrics::queues::LedQueue;
 use mq_peer::wire::response::QueueTotals;
 use mq_types::QuorumId;
 use std::collections::HashMap;
@@ -31,18 +30,14 @@ struct Counts {
 
 impl QueueRates {
     /// Takes a sample, `elapsed` after this one.
-    pub(super) fn after(&self, node: &Node, image: &Image, elapsed: Duration) -> QueueRates {
+    pub(super) fn after(&self, queues: &[LedQueue<'_>], elapsed: Duration) -> QueueRates {
         let mut next = QueueRates { elapsed, ..QueueRates::default() };
-        for topic in image.topics.values().filter(|topic| !topic.queues.is_empty()) {
-            let groups = HashMap::<_, _>::from_iter(topic.queues.iter().map(|(group, it)| (it.id, group)));
-            for quorum in topic.partitions.iter().map(|partition| partition.quorum) {
-                for summary in node.views.queues.of(quorum) {
-                    let Some(&group) = groups.get(&summary.queue) else { continue };
-                    let totals = summary.totals;
-                    let counts =
-                        Counts { delivered: totals.delivered, accepted: totals.ack_ages.iter().sum() };
-                    next.add(self, (topic.id.0.to_vec(), group.clone()), (quorum, summary.queue), counts);
-                }
+        for queue in queues {
+            for (quorum, summary) in &queue.partitions {
+                let totals = &summary.totals;
+                let counts = Counts { delivered: totals.delivered, accepted: totals.ack_ages.iter().sum() };
+                let name = (queue.topic_id.0.to_vec(), queue.group.to_owned());
+                next.add(self, name, (*quorum, summary.queue), counts);
             }
         }
         next

@@ -6,7 +6,7 @@ use crate::amqp;
 use mq_model::image::{DeclaredQueue, Image, Topic};
 use mq_model::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
 use mq_node::{Views, wall_ms};
-use mq_types::TopicId;
+use mq_types::{QuorumId, TopicId};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::Histogram;
 use std::fmt;
@@ -16,7 +16,7 @@ pub(crate) struct LedQueue<'a> {
     topic: &'a str,
     pub(crate) topic_id: TopicId,
     pub(crate) group: &'a str,
-    summaries: Vec<Summary>,
+    pub(crate) partitions: Vec<(QuorumId, Summary)>,
 }
 
 type Series = (&'static str, &'static str, fn(&Summary) -> u64);
@@ -74,7 +74,7 @@ pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -
         let bounds = ACK_AGE_BOUNDS_MS.iter().map(|ms| *ms as f64 / 1e3).chain([f64::INFINITY]);
         let count = |at: usize| queue.sum(|it| it.totals.ack_ages.get(at).copied().unwrap_or(0));
         let buckets = Vec::from_iter(bounds.enumerate().map(|(at, bound)| (bound, count(at))));
-        let sum = queue.summaries.iter().map(|it| it.totals.ack_ages_sum_ms as f64 / 1e3).sum();
+        let sum = queue.summaries().map(|it| it.totals.ack_ages_sum_ms as f64 / 1e3).sum();
         let total = buckets.iter().map(|(_, count)| count).sum();
         family.encode_family(&queue.labels())?.encode_histogram::<NoLabelSet>(sum, total, &buckets, None)?;
     }
@@ -90,12 +90,15 @@ pub(crate) fn led_queues<'a>(
     let mut queues = Vec::new();
     let topics = image.names.values().map(|id| &image.topics[id]);
     for topic in topics.filter(|topic| !topic.queues.is_empty() && is_wanted(topic)) {
-        let mut led = Vec::from_iter(topic.partitions.iter().flat_map(|it| views.queues.of(it.quorum)));
+        let summaries_of = |quorum| views.queues.of(quorum).into_iter().map(move |it| (quorum, it));
+        let mut led = Vec::from_iter(topic.partitions.iter().flat_map(|it| summaries_of(it.quorum)));
         for (group, info) in &topic.queues {
-            let mut summaries = Vec::from_iter(led.extract_if(.., |summary| summary.queue == info.id));
-            summaries.iter_mut().for_each(|summary| amqp::correct_for_stream(summary, image, topic, group));
-            if !summaries.is_empty() {
-                queues.push(LedQueue { topic: &topic.name, topic_id: topic.id, group, summaries });
+            let mut partitions = Vec::from_iter(led.extract_if(.., |(_, summary)| summary.queue == info.id));
+            for (_, summary) in &mut partitions {
+                amqp::correct_for_stream(summary, image, topic, group);
+            }
+            if !partitions.is_empty() {
+                queues.push(LedQueue { topic: &topic.name, topic_id: topic.id, group, partitions });
             }
         }
     }
@@ -103,6 +106,10 @@ pub(crate) fn led_queues<'a>(
 }
 
 impl LedQueue<'_> {
+    fn summaries(&self) -> impl Iterator<Item = &Summary> {
+        self.partitions.iter().map(|(_, summary)| summary)
+    }
+
     fn labels(&self) -> [(&str, &str); 2] {
         [("topic", self.topic), ("group", self.group)]
     }
@@ -119,20 +126,20 @@ impl LedQueue<'_> {
     }
 
     pub(crate) fn sum(&self, value: impl Fn(&Summary) -> u64) -> u64 {
-        self.summaries.iter().map(value).sum()
+        self.summaries().map(value).sum()
     }
 
     /// `None` unless all partitions have the value.
     pub(crate) fn sum_if_known(&self, value: fn(&Summary) -> Option<u64>) -> Option<u64> {
-        self.summaries.iter().map(value).sum()
+        self.summaries().map(value).sum()
     }
 
     pub(crate) fn subscribers_count(&self) -> u32 {
-        self.summaries.iter().map(|summary| summary.subscribers_count).max().unwrap_or(0)
+        self.summaries().map(|summary| summary.subscribers_count).max().unwrap_or(0)
     }
 
     pub(crate) fn oldest_age_ms(&self) -> i64 {
-        let oldest_ms = self.summaries.iter().filter_map(|summary| summary.oldest_appended_at_ms).min();
+        let oldest_ms = self.summaries().filter_map(|summary| summary.oldest_appended_at_ms).min();
         oldest_ms.map_or(0, |at_ms| wall_ms().saturating_sub(at_ms).max(0))
     }
 
