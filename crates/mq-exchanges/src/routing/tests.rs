@@ -65,7 +65,9 @@ fn plain_route(host: &Host, message: &Message) -> (Vec<String>, bool) {
             "headers" => plain_matches_headers(&stored(&it.arguments), message),
             _ => true,
         }));
-        pending.extend(stored_text(&exchange.arguments, ALTERNATE_EXCHANGE).filter(|_| matched.is_empty()));
+        if matched.is_empty() {
+            pending.extend(stored_text(&exchange.arguments, ALTERNATE_EXCHANGE));
+        }
         for binding in matched {
             match binding.is_to_exchange {
                 true => pending.push(binding.destination.clone()),

@@ -81,7 +81,7 @@ fn a_backlog_stops_growing_under_pressure_and_is_still_delivered() {
     assert_eq!(queue.accept_all(), 200);
 }
 
-/// One scan gives all these records their priorities, which takes many times the queue's share.
+/// A single scan assigns priorities to the whole backlog, which takes many times the queue's share of memory.
 #[test]
 fn a_backlog_that_overshoots_its_share_is_still_delivered() {
     let mut queue = Queue::on_small_broker(&[("priority.max", "9")]);
