@@ -17,6 +17,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -28,6 +29,9 @@ const OUTBOX_MAX_COUNT: usize = 256;
 const SMALL_FRAME_BYTES: usize = 1 << 10;
 /// How much is read and written at once. A larger frame gets its memory as it arrives.
 const BUFFER_BYTES: usize = 32 << 10;
+/// How long a new connection may stay silent, as in RocketMQ. The Java client connects to all name servers in advance, and
+/// fails to start if a connection closes under its first request.
+const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(120);
 /// How long a frame may take to arrive, or to be taken by the client.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long requests are still carried out after the last was read. Clients commit, and close without waiting.
@@ -64,16 +68,19 @@ pub(super) async fn serve(
     let pool = &server.pool;
     let connection = &slot.connection;
     let served = async {
-        let opening =
-            timeout(pool.limits.handshake_max(), pool.open(Port::RocketMq, socket, &connection.session));
+        let opening = async {
+            let handshake_max = pool.limits.handshake_max();
+            let socket = timeout(FIRST_BYTE_TIME_MAX.max(handshake_max), until_readable(socket)).await??;
+            timeout(handshake_max, pool.open(Port::RocketMq, socket, &connection.session)).await?
+        };
         let problem = match server.stopping.run_until_cancelled(opening).await {
-            Some(Ok(Ok(Accepted::Allowed(stream)))) => {
+            Some(Ok(Accepted::Allowed(stream))) => {
                 match serve_stream(&server, listener, connection, stream).await {
                     End::Closed(_) | End::Dismissed => return,
                     fault => fault.to_string(),
                 }
             }
-            Some(Ok(Ok(Accepted::NeedsTls(_)))) => "this port needs TLS".to_owned(),
+            Some(Ok(Accepted::NeedsTls(_))) => "this port needs TLS".to_owned(),
             _ => return,
         };
         pool.warn(&format!(
@@ -87,6 +94,13 @@ pub(super) async fn serve(
         () = connection.close.cancelled() => {}
         () = pool.until_overstayed(connection) => {}
     }
+}
+
+/// Waits for the first byte of a connection, or for its end.
+async fn until_readable(socket: std::net::TcpStream) -> io::Result<std::net::TcpStream> {
+    let socket = TcpStream::from_std(socket)?;
+    socket.peek(&mut [0]).await?;
+    socket.into_std()
 }
 
 async fn serve_stream(

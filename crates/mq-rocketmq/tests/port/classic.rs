@@ -1,6 +1,7 @@
 //! The port for the classic clients, beside that for gRPC.
 
 mod client;
+mod connections;
 mod cpp;
 mod groups;
 mod logins;

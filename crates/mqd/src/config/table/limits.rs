@@ -49,7 +49,8 @@ section! {
     /// The maximum number of concurrent calls across all connections. Additional calls are rejected with
     /// OVERLOADED. The first four calls of each connection are not counted.
     calls_max: Number(1..=1_000_000) = PORT.calls_max_count as u32;
-    /// The time limit for detecting the protocol of a new connection.
+    /// The time limit for detecting the protocol of a new connection. Unless logins are enforced, a classic
+    /// RocketMQ client may stay silent for two minutes before this time begins.
     handshake_timeout: Duration(seconds(1)..=seconds(600)) = millis(PORT.handshake_ms_max);
     /// The total size of all flow control windows (bytes that clients may send before the broker reads them),
     /// beyond 64 KiB per connection. A new connection gets an eighth of the remainder, at most 32 MiB. A
