@@ -70,7 +70,9 @@ struct RulesByName {
 }
 
 struct CompiledRule {
-    rule: Rule,
+    /// The subject's rules in the image, which are shared to save memory.
+    list: Arc<Vec<Rule>>,
+    position: usize,
     network: Option<IpNet>,
 }
 
@@ -96,7 +98,7 @@ impl Policy {
         for (subject, some_rules) in lists.into_iter().flatten() {
             let rule_set = by_subject.entry(Arc::clone(subject)).or_insert_with(|| {
                 let kept = before.and_then(|before| before.unchanged_rules(subject, &access));
-                let rules = lists.iter().filter_map(|list| list.get(subject)).flat_map(|rules| rules.iter());
+                let rules = lists.iter().filter_map(|list| list.get(subject));
                 kept.unwrap_or_else(|| Arc::new(RuleSet::of(rules)))
             });
             match some_rules[0].subject() {
@@ -212,8 +214,9 @@ impl<'policy> Rights<'policy> {
         let own = self.rule_sets().filter(|set| !std::ptr::eq(*set, Arc::as_ptr(&self.policy.everybody)));
         let tables = own.flat_map(|set| set.by_type.iter().chain(set.by_host.values()));
         tables.flat_map(RulesByName::all).any(|it| {
-            let is_relevant = matches!(it.rule.resource.kind(), ResourceType::Topic | ResourceType::Cluster);
-            is_relevant && it.rule.origin() != Origin::Kafka && it.allows_from(self.ip)
+            let is_relevant =
+                matches!(it.rule().resource.kind(), ResourceType::Topic | ResourceType::Cluster);
+            is_relevant && it.rule().origin() != Origin::Kafka && it.allows_from(self.ip)
         })
     }
 
@@ -223,7 +226,7 @@ impl<'policy> Rights<'policy> {
             let of_topics = set.by_type[ResourceType::Topic as usize].all();
             let of_host = set.by_host.get(host).into_iter().flat_map(RulesByName::all);
             of_topics
-                .filter(|it| may_match_host(&it.rule.resource, host))
+                .filter(|it| may_match_host(&it.rule().resource, host))
                 .chain(of_host)
                 .any(|it| it.allows_from(self.ip))
         })
@@ -252,11 +255,11 @@ impl<'policy> Rights<'policy> {
         };
         for rule_set in self.rule_sets() {
             rule_set.visit(permission, |compiled| {
-                if is_namesake(&compiled.rule) || (self.ignores(rule_set) && !compiled.rule.deny) {
+                if is_namesake(compiled.rule()) || (self.ignores(rule_set) && !compiled.rule().deny) {
                     return;
                 }
                 if compiled.applies(permission.operation, self.ip) && deciding.is_none_or(|rule| !rule.deny) {
-                    deciding = Some(&compiled.rule);
+                    deciding = Some(compiled.rule());
                 }
             });
         }
@@ -274,7 +277,7 @@ impl<'policy> Rights<'policy> {
         let mut is_found = false;
         for rule_set in self.rule_sets() {
             rule_set.visit(permission, |compiled| {
-                is_found |= origins.contains(&compiled.rule.origin())
+                is_found |= origins.contains(&compiled.rule().origin())
                     && compiled.applies(permission.operation, self.ip);
             });
         }
@@ -288,9 +291,9 @@ impl<'policy> Rights<'policy> {
         });
         let mut rules = tables.flat_map(RulesByName::all);
         rules.any(|compiled| {
-            !compiled.rule.deny
+            !compiled.rule().deny
                 && compiled.applies(operation, self.ip)
-                && !self.is_overruled(&compiled.rule, operation)
+                && !self.is_overruled(compiled.rule(), operation)
         })
     }
 
@@ -299,10 +302,10 @@ impl<'policy> Rights<'policy> {
         let tables = self.rule_sets().map(|rule_set| &rule_set.by_type[ResourceType::Topic as usize]);
         let mut others = tables.flat_map(|table| table.matching(&rule.resource.name, false));
         others.any(|other| {
-            let includes_all = other.rule.resource.is_prefix || !rule.resource.is_prefix;
+            let includes_all = other.rule().resource.is_prefix || !rule.resource.is_prefix;
             includes_all
-                && other.rule.deny
-                && other.rule.origin() == Origin::Kafka
+                && other.rule().deny
+                && other.rule().origin() == Origin::Kafka
                 && other.applies(operation, self.ip)
         })
     }
@@ -320,13 +323,16 @@ impl<'policy> Rights<'policy> {
 }
 
 impl RuleSet {
-    fn of<'rule>(rules: impl Iterator<Item = &'rule Rule>) -> RuleSet {
+    fn of<'rule>(lists: impl Iterator<Item = &'rule Arc<Vec<Rule>>>) -> RuleSet {
         let mut set = RuleSet::default();
-        rules.for_each(|rule| set.add(rule.clone()));
+        for list in lists {
+            (0..list.len()).for_each(|position| set.add(list, position));
+        }
         set
     }
 
-    fn add(&mut self, rule: Rule) {
+    fn add(&mut self, list: &Arc<Vec<Rule>>, position: usize) {
+        let rule = &list[position];
         let (by_name, name) = match rule.resource.host_and_name() {
             Some((host, name)) => (self.by_host.entry(host).or_default(), name),
             None => (&mut self.by_type[rule.resource.kind() as usize], rule.resource.name.clone()),
@@ -335,7 +341,8 @@ impl RuleSet {
             by_name.prefix_lengths.push(name.len());
         }
         let table = if rule.resource.is_prefix { &mut by_name.prefixes } else { &mut by_name.exact };
-        table.entry(name).or_default().push(CompiledRule { network: rule.network(), rule });
+        let compiled = CompiledRule { list: Arc::clone(list), position, network: rule.network() };
+        table.entry(name).or_insert_with(|| Vec::with_capacity(1)).push(compiled);
     }
 
     /// Visits the rules that match a permission's resource under any of its names.
@@ -343,17 +350,17 @@ impl RuleSet {
         let Permission { kind, name, is_prefix, amqp, .. } = permission;
         let of_type = &self.by_type[kind as usize];
         let is_foreign = |rule: &Rule| amqp.is_some_and(|amqp| amqp.is_for_other_host(rule));
-        of_type.matching(name, is_prefix).filter(|it| !is_foreign(&it.rule)).for_each(&mut visit);
+        of_type.matching(name, is_prefix).filter(|it| !is_foreign(it.rule())).for_each(&mut visit);
         if let Some(dotted) = amqp.and_then(|amqp| amqp.dotted.as_deref()) {
-            let denials = of_type.matching(dotted, false).filter(|it| it.rule.deny);
-            denials.filter(|it| !is_foreign(&it.rule)).for_each(&mut visit);
+            let denials = of_type.matching(dotted, false).filter(|it| it.rule().deny);
+            denials.filter(|it| !is_foreign(it.rule())).for_each(&mut visit);
         }
         if kind != ResourceType::Topic || self.by_host.is_empty() {
             return;
         }
         if is_prefix && name.is_empty() {
             // No rule for one host allows all topics.
-            self.by_host.values().flat_map(RulesByName::all).filter(|it| it.rule.deny).for_each(visit);
+            self.by_host.values().flat_map(RulesByName::all).filter(|it| it.rule().deny).for_each(visit);
             return;
         }
         let (host, name) = amqp.map_or((DEFAULT_HOST, name), |amqp| (amqp.host, amqp.name));
@@ -376,7 +383,7 @@ impl RulesByName {
         let exact = if is_prefix { None } else { self.exact.get(name) };
         let all = is_prefix.then(|| self.exact.iter().chain(&self.prefixes)).into_iter().flatten();
         let parts = all.filter(move |(part, _)| part.starts_with(name)).flat_map(|(_, rules)| rules);
-        including.chain(exact).flatten().chain(parts.filter(|compiled| compiled.rule.deny))
+        including.chain(exact).flatten().chain(parts.filter(|compiled| compiled.rule().deny))
     }
 
     fn all(&self) -> impl Iterator<Item = &CompiledRule> {
@@ -385,11 +392,15 @@ impl RulesByName {
 }
 
 impl CompiledRule {
+    fn rule(&self) -> &Rule {
+        &self.list[self.position]
+    }
+
     fn allows_from(&self, ip: IpAddr) -> bool {
-        !self.rule.deny && self.network.is_none_or(|network| network.contains(&ip))
+        !self.rule().deny && self.network.is_none_or(|network| network.contains(&ip))
     }
 
     fn applies(&self, operation: Operation, ip: IpAddr) -> bool {
-        self.rule.covers(operation) && self.network.is_none_or(|network| network.contains(&ip))
+        self.rule().covers(operation) && self.network.is_none_or(|network| network.contains(&ip))
     }
 }

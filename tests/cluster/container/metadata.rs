@@ -10,12 +10,14 @@ use mq_amqp_wire::{Method, Properties};
 use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_tests::cluster::{Cluster, Port};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 /// `admin:a-long-password`.
 const ADMINISTRATOR: &str = "Basic YWRtaW46YS1sb25nLXBhc3N3b3Jk";
 const CONCURRENT_CALLS_COUNT: usize = 100;
 const RULES_PER_CALL: usize = 500;
+const SNAPSHOT_INTERVAL_ENTRIES: i64 = 1_000;
 
 fn as_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -82,6 +84,15 @@ async fn check_routing(cluster: &Cluster, bindings_counts: &[usize]) {
     }
 }
 
+/// Changes the metadata so often that the controller takes a snapshot of it.
+async fn cause_a_snapshot(access: &AccessServiceClient<Channel>) {
+    for number in 0..=SNAPSHOT_INTERVAL_ENTRIES {
+        let quota = v1::Quota { bytes_in_per_second: (1 << 30) + number, ..Default::default() };
+        let request = v1::SetQuotaRequest { quota: Some(quota), ..Default::default() };
+        access.clone().set_quota(as_administrator(request)).await.expect("the default quota needs no room");
+    }
+}
+
 pub(super) async fn all_metadata(cluster: &mut Cluster) {
     cluster.kill_all();
     let password_file = cluster.scratch_path("admin.password");
@@ -119,6 +130,7 @@ pub(super) async fn all_metadata(cluster: &mut Cluster) {
         access.clone().add_rules(as_administrator(v1::AddRulesRequest { rules, validate_only: false })).await
     })
     .await;
+    cause_a_snapshot(&access).await;
 
     let (rules_count, bindings_count) = (calls_count * RULES_PER_CALL, bindings_counts.iter().sum::<usize>());
     let what = format!(

@@ -326,3 +326,27 @@ fn a_change_among_many_users_copies_only_a_few_and_keeps_their_restrictions() {
         }
     }
 }
+
+/// A snapshot stores users and rules in parts of 1,000.
+#[test]
+fn many_users_and_rules_survive_a_snapshot() {
+    let operator = at_level(Level::FIFTEENTH);
+    for (users_count, rules_count) in [(1, 2_500), (999, 1_000), (1_000, 0), (2_500, 1_001)] {
+        let mut access = after(&[create("a", &["admin"])]);
+        let user = access.users["a"].clone();
+        access.users.extend((0..users_count).map(|number| (format!("user-{number}"), user.clone())));
+        for number in 0..rules_count {
+            let resource = Resource { name: format!("group-{number}"), ..rule("a").resource };
+            access.rules.insert(Rule { resource, ..rule("a") });
+        }
+        access.mode = Mode::Enforce.into();
+
+        let mut image = Image::clone(&operator.image());
+        image.access = access.into();
+        assert_eq!(
+            Image::decode(&image.encode()).unwrap(),
+            image,
+            "{users_count} users, {rules_count} rules"
+        );
+    }
+}

@@ -43,6 +43,8 @@ pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer
 /// [`Access::applied_files`].
 pub const APPLIED_FILES: Feature =
     Feature { name: "applying a state file at startup", level: Level::FIFTEENTH };
+/// The most users, and the most rules, in one part of the stored form.
+const WIRE_PART_MAX_COUNT: usize = 1_000;
 /// How many applied files are remembered.
 const APPLIED_FILES_MAX_COUNT: usize = 1_000;
 
@@ -71,20 +73,31 @@ pub struct Access {
     pub applied_files: Vec<u64>,
 }
 
-impl From<Access> for AccessWire {
-    fn from(
-        Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files }: Access,
-    ) -> AccessWire {
-        AccessWire {
-            mode,
-            users: users.into_iter().collect(),
-            roles,
-            rules: rules.iter().cloned().collect(),
-            default_quota,
-            decoy_seed,
-            revoked_hosts: Vec::from_iter(revoked_hosts),
-            applied_files,
-        }
+impl Access {
+    /// The stored form, as messages that protobuf merges into one. Each is copied only when it is taken from the iterator.
+    pub(crate) fn wire_parts(&self) -> impl Iterator<Item = AccessWire> {
+        let Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files } =
+            self;
+        let mut first = Some(AccessWire {
+            mode: *mode,
+            roles: roles.clone(),
+            default_quota: *default_quota,
+            decoy_seed: decoy_seed.clone(),
+            revoked_hosts: revoked_hosts.iter().cloned().collect(),
+            applied_files: applied_files.clone(),
+            ..AccessWire::default()
+        });
+        let mut users = users.iter().map(|(name, user)| (name.clone(), user.clone()));
+        let mut rules = rules.iter().cloned();
+
+        std::iter::from_fn(move || {
+            let part = AccessWire {
+                users: users.by_ref().take(WIRE_PART_MAX_COUNT).collect(),
+                rules: rules.by_ref().take(WIRE_PART_MAX_COUNT).collect(),
+                ..first.take().unwrap_or_default()
+            };
+            (part != AccessWire::default()).then_some(part)
+        })
     }
 }
 

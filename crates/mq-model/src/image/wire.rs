@@ -3,7 +3,6 @@
 //! Equal images have equal bytes. `Image::names` is not written, since it follows from the topics.
 
 use super::{Assignment, BrokerConfigs, Catalog, Image, PartitionInfo, ReplicaInfo, Topic};
-use crate::access::Access;
 use crate::store::controller::{
     Broker as BrokerWire, Image as ImageWire, Partition as PartitionWire, Replica as ReplicaWire,
     ReplicasToDelete as ReplicasToDeleteWire, Topic as TopicWire, Topology as TopologyWire,
@@ -18,12 +17,24 @@ use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::iter::once;
 use std::sync::Arc;
 
 impl Image {
     /// The image as the bytes of a snapshot.
+    ///
+    /// Many users and rules continue in further messages, which protobuf merges into the first. A copy of all of them at once
+    /// would not fit into a small broker.
     pub fn encode(&self) -> Bytes {
-        ImageWire::from(self).encode_to_vec().into()
+        let mut access_parts = self.access.wire_parts().take_while(|_| !self.access.users.is_empty());
+        let first = ImageWire { access: access_parts.next(), ..ImageWire::without_access(self) };
+        let others = access_parts.map(|access| ImageWire { access: Some(access), ..ImageWire::default() });
+        let parts = Vec::from_iter(once(first).chain(others).map(|part| part.encode_to_vec()));
+
+        // Unlike `concat`, this frees each part as soon as it is copied.
+        let mut bytes = Vec::with_capacity(parts.iter().map(Vec::len).sum());
+        parts.into_iter().for_each(|part| bytes.extend(part));
+        bytes.into()
     }
 
     /// Decodes the bytes of [`Image::encode`], and checks the invariants of the image.
@@ -39,8 +50,8 @@ impl Image {
     }
 }
 
-impl From<&Image> for ImageWire {
-    fn from(image: &Image) -> ImageWire {
+impl ImageWire {
+    fn without_access(image: &Image) -> ImageWire {
         let replicas_to_delete =
             image.replicas_to_delete.iter().map(|(quorum, replicas)| ReplicasToDeleteWire {
                 quorum: quorum.0,
@@ -68,7 +79,7 @@ impl From<&Image> for ImageWire {
             broker_configs: broker_configs.collect(),
             cuts: image.cuts.to_vec(),
             catalog: Some(Catalog::clone(&image.catalog)).filter(|catalog| *catalog != Catalog::default()),
-            access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access).into()),
+            access: None,
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
