@@ -1,6 +1,6 @@
 //! Users, roles, rules and AMQP bindings, until the cluster refuses each.
 
-use super::state::{answer, channel, drain, fill_queue};
+use super::state::{GROUP, answer, channel, drain, fill_queue};
 use super::watch::restart_when_full;
 use crate::chaos::amqp_client::{declare, publish};
 use crate::hostile::amqp::open;
@@ -9,15 +9,15 @@ use futures::{StreamExt, stream};
 use mq_amqp_wire::{Method, Properties};
 use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
+use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_tests::cluster::{Cluster, Port};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 /// `admin:a-long-password`.
 const ADMINISTRATOR: &str = "Basic YWRtaW46YS1sb25nLXBhc3N3b3Jk";
 const CONCURRENT_CALLS_COUNT: usize = 100;
 const RULES_PER_CALL: usize = 500;
-const SNAPSHOT_INTERVAL_ENTRIES: i64 = 1_000;
+const SNAPSHOT_INTERVAL_ENTRIES: u64 = 1_000;
 
 fn as_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -85,11 +85,16 @@ async fn check_routing(cluster: &Cluster, bindings_counts: &[usize]) {
 }
 
 /// Changes the metadata so often that the controller takes a snapshot of it.
-async fn cause_a_snapshot(access: &AccessServiceClient<Channel>) {
+async fn cause_a_snapshot(cluster: &Cluster) {
+    let mut queues = QueueServiceClient::new(channel(cluster).await);
     for number in 0..=SNAPSHOT_INTERVAL_ENTRIES {
-        let quota = v1::Quota { bytes_in_per_second: (1 << 30) + number, ..Default::default() };
-        let request = v1::SetQuotaRequest { quota: Some(quota), ..Default::default() };
-        access.clone().set_quota(as_administrator(request)).await.expect("the default quota needs no room");
+        let request = v1::ConfigureQueueRequest {
+            topic: "first".to_owned(),
+            group: GROUP.to_owned(),
+            set: [("lock.ms".to_owned(), (60_000 + number).to_string())].into(),
+            ..Default::default()
+        };
+        queues.configure_queue(as_administrator(request)).await.expect("a changed config needs no room");
     }
 }
 
@@ -130,7 +135,7 @@ pub(super) async fn all_metadata(cluster: &mut Cluster) {
         access.clone().add_rules(as_administrator(v1::AddRulesRequest { rules, validate_only: false })).await
     })
     .await;
-    cause_a_snapshot(&access).await;
+    cause_a_snapshot(cluster).await;
 
     let (rules_count, bindings_count) = (calls_count * RULES_PER_CALL, bindings_counts.iter().sum::<usize>());
     let what = format!(
