@@ -197,6 +197,17 @@ def report(load: str, rounds: list[dict[str, Figures]]) -> None:
         print(f"{load}, {name}: {', '.join(cells)}", flush=True)
 
 
+def append_json(path: Path, name: str, rounds: list[dict[str, Figures]]) -> None:
+    """Appends one line, with the members of the Rust benchmarks' reports that hold the samples."""
+    rows = [
+        {"what": side, "unit": unit, "samples": [figures[side][unit] for figures in rounds]}
+        for side in rounds[0]
+        for unit in rounds[0][side]
+    ]
+    with path.open("a") as file:
+        print(json.dumps({"bench": "jobs", "entries": [{"name": name, "rows": rows, "notes": []}]}), file=file)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", type=Path, help="the directory of a release build of mqd")
@@ -208,6 +219,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=3, help="the length of a round")
     parser.add_argument("--iops", type=int, help="limit the servers to so many disk writes a second; needs root")
     parser.add_argument("--without-nats", action="store_true")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also append all rounds to this file")
     options = parser.parse_intermixed_args()
     known = [load for load in LOADS if options.client in ("stubs", "go") or load.startswith("full")]
     if unknown := set(options.loads) - set(known):
@@ -221,7 +233,10 @@ def main() -> None:
     build(options.client)
     (ROOT / "target" / "tmp").mkdir(exist_ok=True)
     for load in options.loads or known:
-        report(load, measure(load, sides, options))
+        rounds = measure(load, sides, options)
+        report(load, rounds)
+        if options.json:
+            append_json(options.json, f"{options.client}, {options.brokers}: {load}", rounds)
 
 
 if __name__ == "__main__":
