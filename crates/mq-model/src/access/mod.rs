@@ -75,10 +75,11 @@ pub struct Access {
 
 impl Access {
     /// The stored form, as messages that protobuf merges into one. Each is copied only when it is taken from the iterator.
+    /// A cluster without users has none.
     pub(crate) fn wire_parts(&self) -> impl Iterator<Item = AccessWire> {
         let Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files } =
             self;
-        let mut first = Some(AccessWire {
+        let mut first = (!users.is_empty()).then(|| AccessWire {
             mode: *mode,
             roles: roles.clone(),
             default_quota: *default_quota,

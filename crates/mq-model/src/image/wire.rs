@@ -26,7 +26,7 @@ impl Image {
     /// Many users and rules continue in further messages, which protobuf merges into the first. A copy of all of them at once
     /// would not fit into a small broker.
     pub fn encode(&self) -> Bytes {
-        let mut access_parts = self.access.wire_parts().take_while(|_| !self.access.users.is_empty());
+        let mut access_parts = self.access.wire_parts();
         let first = ImageWire { access: access_parts.next(), ..ImageWire::without_access(self) };
         let others = access_parts.map(|access| ImageWire { access: Some(access), ..ImageWire::default() });
         let parts = Vec::from_iter(once(first).chain(others).map(|part| part.encode_to_vec()));
