@@ -1,6 +1,6 @@
 //! Users, roles, rules and AMQP bindings, until the cluster refuses each.
 
-use super::state::{GROUP, answer, channel, drain, fill_queue};
+use super::state::{GROUP, answer, channel, config_change, drain, fill_queue};
 use super::watch::restart_when_full;
 use crate::chaos::amqp_client::{declare, publish};
 use crate::hostile::amqp::open;
@@ -11,13 +11,16 @@ use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_tests::cluster::{Cluster, Port};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
 use tonic::{Code, Request, Status};
 
 /// `admin:a-long-password`.
 const ADMINISTRATOR: &str = "Basic YWRtaW46YS1sb25nLXBhc3N3b3Jk";
 const CONCURRENT_CALLS_COUNT: usize = 100;
 const RULES_PER_CALL: usize = 500;
-const SNAPSHOT_INTERVAL_ENTRIES: u64 = 1_000;
+const CHANGES_PER_SNAPSHOT_MAX: u64 = 10_000;
 
 fn as_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -84,24 +87,36 @@ async fn check_routing(cluster: &Cluster, bindings_counts: &[usize]) {
     }
 }
 
-/// Changes the metadata so often that the controller takes a snapshot of it.
+/// The snapshot files of the metadata, on each broker.
+fn snapshots(cluster: &Cluster) -> Vec<BTreeSet<PathBuf>> {
+    let list = |dir: PathBuf| fs::read_dir(dir).expect("it is readable").flatten().map(|entry| entry.path());
+    let is_metadata =
+        |dir: &PathBuf| dir.file_name().is_some_and(|it| it.to_string_lossy().starts_with("0-"));
+    let is_snapshot = |file: &PathBuf| file.extension().is_some_and(|it| it == "snap");
+
+    let data_dirs = cluster.live_files("the brokers must survive a snapshot").into_iter();
+    let files = data_dirs.map(|dir| list(dir.join("quorums")).filter(is_metadata).flat_map(list));
+    files.map(|files| files.filter(is_snapshot).collect()).collect()
+}
+
+/// Changes the metadata until every broker has written a new snapshot of it.
 async fn cause_a_snapshot(cluster: &Cluster) {
     let mut queues = QueueServiceClient::new(channel(cluster).await);
-    for number in 0..=SNAPSHOT_INTERVAL_ENTRIES {
-        let request = v1::ConfigureQueueRequest {
-            topic: "first".to_owned(),
-            group: GROUP.to_owned(),
-            set: [("lock.ms".to_owned(), (60_000 + number).to_string())].into(),
-            ..Default::default()
-        };
+    let earlier = snapshots(cluster);
+    for number in 0..CHANGES_PER_SNAPSHOT_MAX {
+        let request = config_change("first", GROUP, &[("lock.ms", &(60_000 + number).to_string())]);
         queues.configure_queue(as_administrator(request)).await.expect("a changed config needs no room");
+        if snapshots(cluster).iter().zip(&earlier).all(|(now, earlier)| !now.is_subset(earlier)) {
+            return;
+        }
     }
+    panic!("a broker has taken no snapshot in {CHANGES_PER_SNAPSHOT_MAX} changes");
 }
 
 pub(super) async fn all_metadata(cluster: &mut Cluster) {
     cluster.kill_all();
     let password_file = cluster.scratch_path("admin.password");
-    std::fs::write(&password_file, "a-long-password").expect("the password is written");
+    fs::write(&password_file, "a-long-password").expect("the password is written");
     cluster.set("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password_file.to_string_lossy());
     cluster.start_all();
     let stored_count = fill_queue(cluster, "first", &[], 8_000).await;

@@ -43,16 +43,15 @@ pub(super) async fn configure_queue(
     group: &str,
     configs: &[(&str, &str)],
 ) -> bool {
-    let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let request = v1::ConfigureQueueRequest {
-        topic: topic.to_owned(),
-        group: group.to_owned(),
-        set,
-        ..Default::default()
-    };
+    let request = config_change(topic, group, configs);
     answer(async || QueueServiceClient::new(channel.clone()).configure_queue(request.clone()).await)
         .await
         .is_some()
+}
+
+pub(super) fn config_change(topic: &str, group: &str, configs: &[(&str, &str)]) -> v1::ConfigureQueueRequest {
+    let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    v1::ConfigureQueueRequest { topic: topic.to_owned(), group: group.to_owned(), set, ..Default::default() }
 }
 
 /// Fills a new queue with numbered records, of which no two neighbours have the same priority. Returns how many are stored.
