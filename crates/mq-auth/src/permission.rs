@@ -109,6 +109,12 @@ impl<'name> Permission<'name> {
         Permission { action: None, ..self }
     }
 
+    /// The permission to describe the same resource, by a rule.
+    #[must_use]
+    pub fn to_describe(self) -> Permission<'name> {
+        Permission { operation: Operation::Describe, ..self.by_rule() }
+    }
+
     /// The permission for another action on the same resource.
     #[must_use]
     pub fn for_action(self, action: AmqpAction) -> Permission<'name> {

@@ -10,12 +10,14 @@ use mq_amqp_wire::{Method, Properties, Table, Value};
 use mq_broker::access::{
     Change, HostPermission, Operation, Origin, PutUser, Resource, Rule, Rules, SetPermission,
 };
+use mq_broker::controller::Request;
 use mq_broker::image::{Exchange, Image, Policy};
 use mq_exchanges::VirtualHost;
 use mq_testkit::Running;
 use mq_types::ErrorReason;
 use mq_types::batch::NewRecord;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A broker on which the RabbitMQ user "shop" may do everything in `/`, and a connection of that user.
 async fn start() -> (Running, Client) {
@@ -153,6 +155,31 @@ async fn a_topic_stays_isolated_after_its_queue_is_deleted() {
     }
     let restored = Image::decode(&running.local().image().encode()).unwrap();
     assert_eq!(restored.topic(&topic).unwrap().isolated_for.as_ref().unwrap().name, "orders eu");
+}
+
+#[tokio::test]
+async fn a_topic_stays_isolated_in_the_trash() {
+    let (running, mut shop) = start().await;
+    shop.ok(&declare("orders eu", false, &[])).await;
+    let topic = Arc::clone(&running.local().queues().list()[0].topic);
+    let delete = |name: &str, purge| Request::DeleteTopic {
+        name: name.to_owned(),
+        topic_id: Some(topic.id),
+        purge,
+        validate_only: false,
+    };
+    running.local().change_metadata(delete(&topic.name, false)).await.unwrap();
+
+    let ada = session_of(&running, "ada").await;
+    set_rules(&running, "allow all topic:orders*").await;
+    assert!(ada.image().topics.get(&topic.id).is_none());
+    for request in [delete("", true), Request::RestoreTopic { topic_id: topic.id }] {
+        assert_eq!(ada.change_metadata(request).await.unwrap_err().reason(), ErrorReason::UnknownTopic);
+    }
+
+    set_rules(&running, "allow all topic:/orders*").await;
+    assert!(ada.image().topics.get(&topic.id).is_some());
+    ada.change_metadata(delete("", true)).await.unwrap();
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use mq_auth::{AmqpAction, AmqpName, Authority, Need, Permission, Sharing, after_host};
 use mq_model::access::DEFAULT_HOST;
 use mq_model::amqp::in_topic_name;
-use mq_model::image::{DeclaredQueue, Image};
+use mq_model::image::{DeclaredQueue, Image, Topic};
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
 
@@ -120,8 +120,8 @@ impl<'a> Names<'a> {
     pub(crate) fn queue_of_topic(self, topic: &'a str) -> Option<(AmqpName<'a>, Option<&'a DeclaredQueue>)> {
         let found = self.image.topic(topic);
         let Some(info) = found.and_then(|topic| topic.queues.get(DeclaredQueue::GROUP)) else {
-            if let Some(queue) = found.and_then(|topic| topic.isolated_for.as_deref()) {
-                return Some((self.for_rules(&queue.host, &queue.name, Sharing::Isolated), None));
+            if let Some(queue) = found.and_then(|topic| self.isolated_queue(topic)) {
+                return Some((queue, None));
             }
             let (host, name) = self.named_by_checksum(topic)?;
             return Some((self.for_rules(host, name, Sharing::Shared), None));
@@ -130,6 +130,12 @@ impl<'a> Names<'a> {
         let declared = self.image.topology.queue(host, name)?;
         let is_plain = declared.has_adopted_topic && name == topic;
         (!is_plain).then(|| (self.queue(host, name), Some(declared)))
+    }
+
+    /// The isolated queue for which this topic was made. The topic keeps that queue's rules even after it is deleted.
+    pub(crate) fn isolated_queue(self, topic: &'a Topic) -> Option<AmqpName<'a>> {
+        let queue = topic.isolated_for.as_deref()?;
+        Some(self.for_rules(&queue.host, &queue.name, Sharing::Isolated))
     }
 
     /// The host and the queue that a topic is named for. Such a topic may be created before its queue, and outlive it.

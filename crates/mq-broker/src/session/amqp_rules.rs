@@ -60,10 +60,24 @@ impl Permissions<'_> {
         judge(self.node, self.session, self.owner, permission, decide)
     }
 
+    /// Calls `decide` with the permission for this topic. [`judge`] goes by the name, and so cannot see into the trash.
+    pub(super) fn on_topic<T>(
+        self,
+        image: &Image,
+        operation: Operation,
+        topic: &Topic,
+        decide: impl FnOnce(Permission<'_>) -> T,
+    ) -> T {
+        match topic.deleted_at_ms.and_then(|_| Names::new(self.authority(), image).isolated_queue(topic)) {
+            Some(queue) => decide(Permission::topic_in_host(operation, &queue)),
+            None => decide(Permission::topic(operation, &topic.name)),
+        }
+    }
+
     /// Whether lists show this topic to the client.
     pub fn lists(self, image: &Image, topic: &Topic) -> bool {
         let operation = if image.is_exclusive(topic) { Read } else { Describe };
-        self.allows(Permission::topic(operation, &topic.name))
+        self.on_topic(image, operation, topic, |permission| self.allows(permission))
     }
 
     /// Checks a right on the group of a queue. AMQP's clients know no groups, so for their queues the topic's rules do

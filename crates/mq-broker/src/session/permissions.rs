@@ -61,7 +61,7 @@ impl<'a> Permissions<'a> {
     }
 
     pub(super) fn authorize_topic(self, operation: Operation, name: &str) -> Result<(), Error> {
-        self.authorize_topic_known_as(operation, name, || name.to_owned())
+        self.authorize_topic_known_as(Permission::topic(operation, name), || name.to_owned())
     }
 
     pub(super) fn authority(self) -> &'a Authority {
@@ -86,8 +86,11 @@ impl<'a> Permissions<'a> {
 
     /// An id that this broker does not know yet may be that of any topic.
     pub(super) fn authorize_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Error> {
-        match self.node.images.current().topics.get(&id) {
-            Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
+        let image = self.node.images.current();
+        match image.topics.get(&id) {
+            Some(topic) => self.on_topic(&image, operation, topic, |permission| {
+                self.authorize_topic_known_as(permission, || id.to_string())
+            }),
             None if self.allows(Permission::all_topics(operation)) => Ok(()),
             None => {
                 self.authority().admit(self.session).and(Err(Error::UnknownTopic { topic: id.to_string() }))
@@ -97,13 +100,12 @@ impl<'a> Permissions<'a> {
 
     fn authorize_topic_known_as(
         self,
-        operation: Operation,
-        name: &str,
+        permission: Permission<'_>,
         known_as: impl FnOnce() -> String,
     ) -> Result<(), Error> {
-        self.authorize(Permission::topic(operation, name)).map_err(|error| {
+        self.authorize(permission).map_err(|error| {
             let is_hidden =
-                error.reason() == ErrorReason::Forbidden && !self.allows(Permission::topic(Describe, name));
+                error.reason() == ErrorReason::Forbidden && !self.allows(permission.to_describe());
             if is_hidden { Error::UnknownTopic { topic: known_as() } } else { error }
         })
     }
