@@ -139,11 +139,11 @@ pub(crate) fn hung(scene: &mut Scene) {
     // that a second member has been seen to get.
     scene.create_topic(2);
     let consumer = start_hung(scene, "consume");
-    let first = scene.wait_for_group(|group| group.members.len() == 1).members.remove(0).member_id;
+    // Members that join before the first assignment would get their partitions by the order of their random ids.
+    let is_assigned = |group: &_| (0..2).all(|it| !owner_of(group, it).is_empty());
+    let first = scene.wait_for_group(is_assigned).members.remove(0).member_id;
     let probe = scene.spawn("consume", &["0"]);
-    let is_shared = |group: &_| {
-        (0..2).all(|it| !owner_of(group, it).is_empty()) && owner_of(group, 0) != owner_of(group, 1)
-    };
+    let is_shared = |group: &_| is_assigned(group) && owner_of(group, 0) != owner_of(group, 1);
     let contested = i32::from(owner_of(&scene.wait_for_group(is_shared), 0) == first);
     assert!(probe.terminate().is_empty());
 
