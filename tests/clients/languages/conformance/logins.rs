@@ -73,15 +73,21 @@ pub(crate) fn login(scene: &mut Scene) {
 pub(crate) fn expiring_tokens(scene: &mut Scene) {
     const COUNT: usize = 32;
     const LIFETIME_S: i64 = 4;
+    const START_TIME: Duration = Duration::from_secs(10);
     let dir = scratch();
     let (broker, key) = start_broker(scene, dir.path());
     let token_file = dir.path().join("token");
+    // A new JVM can take longer to connect than the later tokens are valid.
+    write_token(&token_file, &key.sign(&claims(START_TIME.as_secs() as i64 + LIFETIME_S)));
     let [mut sender, consumer, worker] =
         [("send", &[][..]), ("consume", &["0"]), ("work", &["0"])].map(|(name, words)| {
             let mut command = command(scene, &broker, name, words);
             command.env("TOKEN_FILE", &token_file);
             Program::start(command)
         });
+
+    sender.write_line("- first");
+    let_pass(START_TIME);
 
     sender.write_line("- slow");
     for number in 0..COUNT {
@@ -96,12 +102,12 @@ pub(crate) fn expiring_tokens(scene: &mut Scene) {
     write_token(&token_file, &key.sign(&claims(3600)));
 
     let sent = sender.finish();
-    assert!(sent.len() == COUNT + 1 && sent.iter().all(|line| line.starts_with("stored")), "{sent:?}");
+    assert!(sent.len() == COUNT + 2 && sent.iter().all(|line| line.starts_with("stored")), "{sent:?}");
     let mut printed = Vec::new();
     collect_numbers(&[&consumer], &mut printed, COUNT);
     printed.clear();
     collect_numbers(&[&worker], &mut printed, COUNT);
     printed.extend(worker.terminate());
     assert_each_once(&printed);
-    assert_eq!(printed.len(), COUNT + 1);
+    assert_eq!(printed.len(), COUNT + 2);
 }
