@@ -7,6 +7,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicI64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use mq_client::v1;
@@ -371,17 +372,15 @@ fn interrupt(child: &Child) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_ctrl_c_ends_a_consume_that_nobody_reads() {
     let (mut child, unread) = consume_without_end().await;
-    let ended = tokio::task::spawn_blocking(move || {
-        for _ in 0..10_000 {
-            if let Some(status) = child.try_wait().expect("it is our child") {
-                return status;
-            }
-            interrupt(&child);
-        }
-        child.kill().expect("it is our child");
-        panic!("it does not end");
-    });
-    assert_eq!(ended.await.expect("it ran").code(), Some(130));
+    // Signals that arrive together count as one, so two would not be enough.
+    let mut presses = tokio::time::interval(Duration::from_millis(10));
+    let deadline = Instant::now() + LONG;
+    while child.try_wait().expect("it is our child").is_none() && Instant::now() < deadline {
+        interrupt(&child);
+        presses.tick().await;
+    }
+    child.kill().expect("it is our child");
+    assert_eq!(child.wait().expect("it is our child").code(), Some(130));
     drop(unread);
 }
 
