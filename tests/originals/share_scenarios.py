@@ -33,6 +33,7 @@ ACTIONS = ["crash", "crash", "close", "close", "release", "reject"]
 VERDICTS = {"accept": 1, "release": 2, "reject": 3}
 LIMIT, LOCK, RESET = "share.delivery.count.limit", "share.record.lock.duration.ms", "share.auto.offset.reset"
 DEFAULT_DELIVERY_LIMIT = 5
+FURTHER_ATTEMPTS_COUNT = 4
 SHORT_LOCK_MS = 3000
 CHANGES = [
     *[(LIMIT, value) for value in (2, 3, 5, 8, None)],
@@ -142,7 +143,13 @@ class Worker:
         self.fetched_at = time.monotonic()
         wait_ms = int(wait_s * 1000 / len(self.sessions))
         if self.run.merges_batches:
-            return [it for session in self.sessions for it in session.fetch(wait_ms=wait_ms, **self.limits)]
+            merged = []
+            for session in self.sessions:
+                batch = list(session.fetch(wait_ms=wait_ms, **self.limits))
+                if merged:
+                    self.run.behind_other_leaders.update(number for number, _ in batch)
+                merged += batch
+            return merged
 
         for _ in self.sessions:
             self.run.fetches_count += 1
@@ -183,6 +190,7 @@ class Run(Application):
         self.cluster = Cluster(addresses, SILENCE_MAX_S)
         self.hung_workers = []
         self.merges_batches = True
+        self.behind_other_leaders = set()
         self.fetches_count = 0
         self.idle_session = None
         self.lock_s = 30
@@ -261,6 +269,18 @@ class Run(Application):
 
     def has_backlog(self):
         return any(self.attempts[number] < self.attempts_max for number in set(range(len(self.handled))) - self.finished())
+
+    def missing(self):
+        return {number for number in super().missing() if not self.is_exhausted_poison(number)}
+
+    def is_exhausted_poison(self, number):
+        """Behind another leader's poison message, a message reaches the worker only in its further attempts. Kafka runs as a
+        single broker and is spared that. This excuses only a message that would fail in every attempt anyway.
+        """
+        _, failures_count = self.faults.get(number, (None, 0))
+        is_poison = failures_count > self.attempts_max and number not in self.expected["accepted"]
+        is_exhausted = self.attempts[number] >= self.attempts_max + FURTHER_ATTEMPTS_COUNT
+        return is_poison and is_exhausted and number in self.behind_other_leaders
 
     def send(self, numbers):
         for partition in range(self.partitions_count):
