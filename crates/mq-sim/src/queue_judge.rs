@@ -17,7 +17,7 @@
 //! | Q13 | A job is not delivered again after its time to live, however often it was copied. |
 //! | Q14 | A leader counts each job that it discards, under a cause that the job had, and all that brokers report. |
 //! | Q15 | The jobs that one leader has rejected are in that order by their times of death, and then their offsets. |
-//! | Q16 | No batch is refused while a consumer has credit, or before a new leader can have heard of the consumers. |
+//! | Q16 | No batch is refused while a consumer can use its credit, or before a new leader can have heard of the consumers. |
 //! | Q17 | A worker is told that its job is accepted only if a leader has said so. |
 //! | Q18 | A worker that has given a job back gets no other while it still has the lock. |
 //! | Q19 | A job is given up only when its own failures reach the limit, or after four further attempts. |
@@ -125,6 +125,8 @@ pub(crate) struct QueueJudge {
     down_at_us: BTreeMap<u32, u64>,
     /// The consumers that have left, and whether each has failed.
     gone: BTreeMap<ConsumerId, bool>,
+    /// Until when each process has had memory for only a few locks. Credit gets no jobs while these are taken.
+    few_locks_until_us: BTreeMap<(BrokerIndex, Incarnation), u64>,
     /// When a leader has last given up all its locks.
     abandoned_at_us: u64,
     /// The latest time that a leader's wall clock has shown.
@@ -167,6 +169,7 @@ impl QueueJudge {
             upset_at_us: BTreeMap::new(),
             down_at_us: BTreeMap::new(),
             gone: BTreeMap::new(),
+            few_locks_until_us: BTreeMap::new(),
             abandoned_at_us: 0,
             wall_ms_max: 0,
             wall_ms_by_term: BTreeMap::new(),
@@ -197,6 +200,7 @@ impl QueueJudge {
                     self.down_at_us.insert(broker.0, scene.now_us);
                     self.note_cut_short(|presence| presence.consumer.broker == broker.0);
                 }
+                Input::Memory(pressure) => self.note_pressure(*pressure, scene),
                 // Jobs that cannot be read wait for the disk.
                 Input::Scanned { outcome: Err(_), .. } => {
                     self.tenures.values_mut().for_each(|tenure| tenure.ready_since_ms.clear());
@@ -349,7 +353,7 @@ impl QueueJudge {
                     .try_for_each(|(offset, job)| self.found(offset, *job, moment.at_us));
             }
             (Asked::Produce(_), Err(api::Error::QueueFull { .. })) => {
-                return self.check_refusal(pending, moment);
+                return self.check_refusal(pending, moment, scene);
             }
             (Asked::Queue(queue, operation), Ok(api::Reply::Queue(reply))) => (*queue, operation, reply),
             _ => return Ok(()),
