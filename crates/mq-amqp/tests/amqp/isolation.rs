@@ -11,11 +11,12 @@ use mq_broker::access::{
     Change, HostPermission, Operation, Origin, PutUser, Resource, Rule, Rules, SetPermission,
 };
 use mq_broker::controller::Request;
-use mq_broker::image::{Exchange, Image, Policy};
+use mq_broker::image::{Exchange, Image, Policy, Topic};
+use mq_broker::{BrokerSession, groups};
 use mq_exchanges::VirtualHost;
 use mq_testkit::Running;
-use mq_types::ErrorReason;
 use mq_types::batch::NewRecord;
+use mq_types::{ErrorReason, PartitionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -157,6 +158,21 @@ async fn a_topic_stays_isolated_after_its_queue_is_deleted() {
     assert_eq!(restored.topic(&topic).unwrap().isolated_for.as_ref().unwrap().name, "orders eu");
 }
 
+async fn commit_first_offset(running: &Running, topic: &Topic) {
+    let partition = groups::TopicPartition::new(topic.id, PartitionId(0));
+    let offsets = vec![groups::PartitionOffset { partition, ..Default::default() }];
+    let commit = groups::Commit { group: "readers".to_owned(), offsets, ..Default::default() };
+    running.local().groups().call(groups::Request::Commit(commit)).await.unwrap();
+}
+
+async fn shown_offsets_count(session: &BrokerSession) -> usize {
+    let fetch = groups::FetchOffsets { group: "readers".to_owned(), ..Default::default() };
+    match session.groups().call(groups::Request::FetchOffsets(fetch)).await.unwrap() {
+        groups::Reply::Offsets(found) => found.offsets.len(),
+        other => panic!("{other:?}"),
+    }
+}
+
 #[tokio::test]
 async fn a_topic_stays_isolated_in_the_trash() {
     let (running, mut shop) = start().await;
@@ -168,17 +184,20 @@ async fn a_topic_stays_isolated_in_the_trash() {
         purge,
         validate_only: false,
     };
+    commit_first_offset(&running, &topic).await;
     running.local().change_metadata(delete(&topic.name, false)).await.unwrap();
 
     let ada = session_of(&running, "ada").await;
-    set_rules(&running, "allow all topic:orders*").await;
+    set_rules(&running, "allow all topic:orders*, allow all group:readers").await;
     assert!(ada.image().topics.get(&topic.id).is_none());
+    assert_eq!(shown_offsets_count(&ada).await, 0);
     for request in [delete("", true), Request::RestoreTopic { topic_id: topic.id }] {
         assert_eq!(ada.change_metadata(request).await.unwrap_err().reason(), ErrorReason::UnknownTopic);
     }
 
-    set_rules(&running, "allow all topic:/orders*").await;
+    set_rules(&running, "allow all topic:/orders*, allow all group:readers").await;
     assert!(ada.image().topics.get(&topic.id).is_some());
+    assert_eq!(shown_offsets_count(&ada).await, 1);
     ada.change_metadata(delete("", true)).await.unwrap();
 }
 

@@ -9,7 +9,7 @@ use mq_auth::{Authority, Need, Permission, Session};
 use mq_model::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_model::controller;
 use mq_model::groups::{self, GroupDescription, MemberAction, PartitionOffset, Subscription};
-use mq_model::image::{Image, topic_of_companion};
+use mq_model::image::{Image, Topic, topic_of_companion};
 use mq_model::queues::ConsumerId;
 use mq_node::{Node, TopicPartition};
 use mq_types::{ErrorReason, TopicId};
@@ -244,7 +244,8 @@ impl<'a> Permissions<'a> {
         }
         let image = self.node.images.current();
         let shows = |name: &str| self.allows(Permission::topic(Describe, name));
-        let shows_id = |id| image.topics.get(&id).is_some_and(|topic| shows(&topic.name));
+        let shows_topic = |topic: &Topic| self.on_topic(&image, Describe, topic, |it| self.allows(it));
+        let shows_id = |id| image.topics.get(&id).is_some_and(|topic| shows_topic(topic));
         let hide_held = |held: &mut groups::Assignment| {
             held.partitions.retain(|held| shows(&held.topic_name));
             held.revoking.retain(|held| shows(&held.topic_name));
