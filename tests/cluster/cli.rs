@@ -1,9 +1,9 @@
 //! mqctl against a running mqd, which is killed, restarted and damaged. `crates/mqctl/tests` has the other tests.
 
 use mq_tests::process::{Mqd, program};
+use mq_tests::segments::flip_bit;
 use mq_wait::wait_for;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -55,22 +55,6 @@ fn sorted(text: &str) -> Vec<&str> {
     lines
 }
 
-/// Finds a segment file that contains these bytes. Returns its path, its content, and the position of the bytes.
-/// Records without a key stay in one partition for a while, so not every partition has some.
-fn a_segment_with(data: &Path, wanted: &[u8]) -> (std::path::PathBuf, Vec<u8>, usize) {
-    std::fs::read_dir(data.join("quorums"))
-        .expect("there are quorums")
-        .flat_map(|dir| std::fs::read_dir(dir.expect("readable").path()).expect("readable"))
-        .map(|entry| entry.expect("readable").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "seg"))
-        .find_map(|path| {
-            let bytes = std::fs::read(&path).expect("a segment can be read");
-            let position = bytes.windows(wanted.len()).position(|window| window == wanted)?;
-            Some((path, bytes, position))
-        })
-        .expect("records are stored as they are")
-}
-
 #[test]
 fn records_survive_a_kill_and_verify_names_a_flipped_byte() {
     let input = lines();
@@ -94,9 +78,7 @@ fn records_survive_a_kill_and_verify_names_a_flipped_byte() {
     };
     let clean = verify();
     assert!(clean.status.success(), "{}{}", text(&clean.stdout), text(&clean.stderr));
-    let (segment, mut bytes, position) = a_segment_with(mqd.data_dir(), b"a line of a log, w");
-    bytes[position] ^= 1;
-    std::fs::write(&segment, bytes).expect("a segment can be written");
+    let segment = flip_bit(mqd.data_dir(), "a line of a log, w").expect("records are stored as they are");
     let damaged = verify();
     let said = format!("{}{}", text(&damaged.stdout), text(&damaged.stderr));
     assert!(!damaged.status.success(), "{said}");
@@ -203,9 +185,7 @@ fn a_flipped_byte_costs_only_its_batch_and_is_reported_everywhere() {
     ok(&mqd, &["produce", "ssh"], lines().as_bytes());
     ok(&mqd, &["produce", "ssh", "the last line"], b"");
     assert!(mqd.terminate().success());
-    let (segment, mut bytes, position) = a_segment_with(mqd.data_dir(), b"a line of a log, w");
-    bytes[position] ^= 1;
-    std::fs::write(&segment, bytes).expect("a segment can be written");
+    let segment = flip_bit(mqd.data_dir(), "a line of a log, w").expect("records are stored as they are");
 
     mqd.restart();
     ok(&mqd, &["cluster", "health"], b"");

@@ -2,6 +2,7 @@
 
 use mq_tests::process::Mqd;
 use mq_tests::secured::{mqctl, stdout};
+use mq_tests::segments::flip_bit;
 use mq_wait::{require, wait_for};
 use std::fs;
 
@@ -18,15 +19,8 @@ fn a_group_reads_the_records_that_get_the_offsets_which_a_repair_has_cut_off() {
     assert_eq!(ok(&mqd, "consume t -g g -n 2"), "kept\ndoomed\n");
     assert!(mqd.terminate().success());
 
-    let list =
-        |path| fs::read_dir(path).expect("it exists").map(|entry| entry.expect("it is readable").path());
-    for file in list(mqd.data_dir().join("quorums")).flat_map(list) {
-        let mut bytes = fs::read(&file).expect("it is readable");
-        if let Some(at) = bytes.windows(6).position(|window| window == b"doomed") {
-            bytes[at] ^= 1;
-            fs::write(&file, bytes).expect("it is writable");
-        }
-    }
+    flip_bit(mqd.data_dir(), "doomed").expect("records are stored as they are");
+    let list = |path| fs::read_dir(path).expect("it exists");
     stdout(&mqctl(&format!("log repair {} --yes", mqd.data_dir().display())));
     assert_eq!(list(mqd.data_dir().join("cuts")).count(), 1);
 

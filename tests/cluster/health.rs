@@ -4,10 +4,10 @@ use mq_tests::cluster::Cluster;
 use mq_tests::file_system::FileSystem;
 use mq_tests::process::{Mqd, program, scratch};
 use mq_tests::secured::{mqctl, stderr, stdout};
+use mq_tests::segments::flip_bit;
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -72,19 +72,6 @@ fn wait_until_healthy(cluster: &mut Cluster) {
 
 fn assert_has_record(cluster: &Cluster) {
     assert_eq!(stdout(&run(cluster, "consume t -o start:end")).trim_end(), RECORD);
-}
-
-/// Flips a bit in a record of a data directory. `None`: no segment has the record.
-fn flip_bit(data_dir: &Path, record: &str) -> Option<()> {
-    let replicas = fs::read_dir(data_dir.join("quorums")).expect("there are quorums");
-    let files = replicas.flat_map(|dir| fs::read_dir(dir.expect("readable").path()).into_iter().flatten());
-    let paths = files.map(|file| file.expect("readable").path());
-    paths.filter(|path| path.extension().is_some_and(|extension| extension == "seg")).find_map(|path| {
-        let bytes = fs::read(&path).ok()?;
-        let at = bytes.windows(record.len()).position(|window| window == record.as_bytes())?;
-        let file = fs::OpenOptions::new().write(true).open(&path).expect("writable");
-        file.write_all_at(&[bytes[at] ^ 1], at as u64).ok()
-    })
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub mod process;
 pub mod recorded;
 pub mod remoting;
 pub mod secured;
+pub mod segments;
 pub mod stored;
 pub mod toolchain;
 pub mod trace;
