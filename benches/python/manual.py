@@ -26,7 +26,9 @@ CARGO = "cargo bench --workspace --profile dev --bench"
 JOBS = "python3 benches/python/jobs.py {programs} --seconds 4"
 PACED = ["steady", "busy", "services", "fanout"]
 COMMANDS = [
-    f"{CARGO} originals -- --rounds 3 --seconds 15 '{'|'.join(f'1 broker: workload {name}' for name in PACED)}'",
+    # A single stall of the disk decides the p99 of a round unless the round is a hundred times as long.
+    f"{CARGO} originals -- --rounds 3 --seconds 60 '1 broker: workload steady|1 broker: workload busy'",
+    f"{CARGO} originals -- --rounds 3 --seconds 20 '1 broker: workload services|1 broker: workload fanout'",
     f"{CARGO} originals -- --rounds 5 --seconds 4 '1 broker: workload full|1 broker: workload small'",
     f"{CARGO} originals -- --rounds 3 'mqctl produces 1 KiB|mqctl consumes|s defaults|Java consumes|AMQP'",
     f"{JOBS} full full-no-keys paced single",
