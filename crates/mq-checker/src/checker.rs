@@ -197,6 +197,7 @@ impl Checker {
                 let (quorum, findings) = self.quorum_and_findings(*quorum);
                 quorum.write(*replica, *install, entries, findings);
             }
+            Fact::Filled { quorum, entries } => self.quorum_and_findings(*quorum).0.fill(entries),
             Fact::LogDurable { quorum, replica, last, term } => {
                 let (quorum, findings) = self.quorum_and_findings(*quorum);
                 quorum.sync_log(*replica, (*last, *term), findings);

@@ -243,6 +243,14 @@ pub enum Fact {
         /// The appended entries. The log is cut before the first of them.
         entries: Vec<EntryFact>,
     },
+    /// A replica replaces corrupt entries that no member needs any more by empty ones. It may later send these to a replica
+    /// that got their effects with an install snapshot.
+    Filled {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The empty entries.
+        entries: Vec<EntryFact>,
+    },
     /// A replica's disk has synced the log up to `last`, and the install snapshot if the write had one.
     LogDurable {
         /// The quorum.

@@ -11,7 +11,7 @@ use crate::violation::{Check, Findings};
 use log::{Comparison, ReplicaLog, TermLogs};
 use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{Index, Offset, ReplicaId, Term};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use votes::SentMessage;
 
 /// One replica.
@@ -53,6 +53,10 @@ pub(crate) struct Published {
 pub(crate) struct Quorum {
     terms: TermLogs,
     replicas: BTreeMap<ReplicaId, Replica>,
+    /// The empty entries that healing has put in the place of committed ones, by index.
+    fillers: BTreeMap<Index, Vec<EntryFact>>,
+    /// The replicas that have been given an install snapshot. No others may be sent fillers.
+    installed: BTreeSet<ReplicaId>,
     /// The logs of replicas before they lost their tails. A leader may still commit by their acknowledgements.
     logs_before_loss: Vec<(ReplicaId, ReplicaLog)>,
     /// The leader of each term, and the event that showed it.
@@ -206,6 +210,7 @@ impl Quorum {
         let Some(state) = started(&mut self.replicas, replica, findings) else { return };
         state.is_unused = false;
         if let Some(start) = install {
+            self.installed.insert(replica);
             state.log =
                 ReplicaLog::new(vec![(start.prev_index, start.prev_term)], start.prev_index, Index(0));
         }
@@ -219,6 +224,13 @@ impl Quorum {
             if !self.append(replica, entry, findings) {
                 return;
             }
+        }
+    }
+
+    /// Records fillers. Those for entries that are not committed get no licence to be replicated.
+    pub(crate) fn fill(&mut self, entries: &[EntryFact]) {
+        for entry in entries.iter().filter(|entry| entry.index <= self.committed) {
+            self.fillers.entry(entry.index).or_default().push(*entry);
         }
     }
 
@@ -251,7 +263,9 @@ impl Quorum {
             findings.add(Check::C15, text);
             return false;
         }
-        match self.terms.note(entry, last_term) {
+        let is_filler = self.installed.contains(&replica)
+            && self.fillers.get(&index).is_some_and(|fillers| fillers.contains(entry));
+        match self.terms.note(entry, last_term, is_filler) {
             Comparison::Consistent => {}
             Comparison::Contradicts(how) => findings.add(Check::C15, format!("replica {replica}: {how}")),
             Comparison::NewTerm => commits::check_new_term(self, term, index, last_term, findings),

@@ -108,6 +108,7 @@ impl Broker {
         if let Some(entries) = &entries {
             sometimes!("a corrupt entry was fetched from a peer");
             audit.supplied(entries, &self.disk.bit_flips).map_err(ExitReason::Violation)?;
+            context.history.supplied(context.queue.now_us(), quorum, entries);
         }
         pass.supply(entries);
         self.schedule_healing_step(context);

@@ -143,15 +143,32 @@ impl History {
         let ReplicaWrite { quorum, replica, .. } = *write;
         let install = write.install.as_ref().map(|(start, _)| *start);
         if install.is_some() || !write.entries.is_empty() {
-            let mut entries: Vec<_> = write.entries.iter().map(entry_fact).collect();
             if let Some(batches) = &mut self.batches {
                 batches.written(write);
-                for (fact, entry) in entries.iter_mut().zip(&write.entries) {
-                    fact.hash = batches.original_checksum(quorum, entry).unwrap_or(fact.hash);
-                }
             }
+            let entries = write.entries.iter().map(|entry| self.uncompacted_fact(quorum, entry)).collect();
             self.fact(at_us, Fact::Written { quorum, replica, install, entries });
         }
+    }
+
+    /// An engine has given a healing pass these entries for a hole. Fillers have no contents and no time.
+    pub(crate) fn supplied(&mut self, at_us: u64, quorum: QuorumId, entries: &[Entry]) {
+        let is_filler = |entry: &&Entry| match &entry.body {
+            Body::Data(batch) => entry.appended_at_ms == 0 && batch.is_emptied(),
+            body => entry.appended_at_ms == 0 && matches!(body, Body::NoOp),
+        };
+        let entries =
+            Vec::from_iter(entries.iter().filter(is_filler).map(|it| self.uncompacted_fact(quorum, it)));
+        if !entries.is_empty() {
+            self.fact(at_us, Fact::Filled { quorum, entries });
+        }
+    }
+
+    /// An entry with the hash that it had before compaction.
+    fn uncompacted_fact(&self, quorum: QuorumId, entry: &Entry) -> EntryFact {
+        let fact = entry_fact(entry);
+        let original = self.batches.as_ref().and_then(|batches| batches.original_checksum(quorum, entry));
+        EntryFact { hash: original.unwrap_or(fact.hash), ..fact }
     }
 
     /// A write is durable.

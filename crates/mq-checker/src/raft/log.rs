@@ -42,8 +42,8 @@ pub(crate) enum Comparison {
 }
 
 impl TermLogs {
-    /// Adds an entry that is written after an entry of term `previous`.
-    pub(crate) fn note(&mut self, entry: &EntryFact, previous: Term) -> Comparison {
+    /// Adds an entry that is written after an entry of term `previous`. A filler need not have the known contents.
+    pub(crate) fn note(&mut self, entry: &EntryFact, previous: Term, is_filler: bool) -> Comparison {
         let EntryFact { index, term, kind, end_offset, hash } = *entry;
         let contents = EntryContents { kind, end_offset, hash };
         let Some(log) = self.terms.get_mut(&term) else {
@@ -59,7 +59,7 @@ impl TermLogs {
             ));
         }
         match log.contents.get((index.0 - log.first.0) as usize) {
-            Some(known) if *known == contents => Comparison::Consistent,
+            Some(known) if *known == contents || is_filler => Comparison::Consistent,
             Some(known) => Comparison::Contradicts(format!(
                 "entry {index} of term {term} is {contents:?}, another log has {known:?}"
             )),

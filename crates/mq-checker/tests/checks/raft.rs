@@ -6,7 +6,7 @@ use mq_checker::Check::{C15, History};
 use mq_checker::history::{EntryFact, Fact};
 use mq_types::message::MessageKind::{Append, PreVote, Vote, VoteResponse};
 use mq_types::persist::{LostReason, ReplicaHealth, TrimPoint};
-use mq_types::{Index, Offset, ReplicaId, Term};
+use mq_types::{EntryKind, Index, Offset, ReplicaId, Term};
 
 #[test]
 fn c15_a_term_has_two_leaders() {
@@ -371,6 +371,45 @@ fn c15_legal_an_install_snapshot_replaces_the_first_entries() {
     history.commit(4, 5);
     history.publish(4, 2, 3);
     history.is_legal();
+}
+
+fn filler(index: u64) -> EntryFact {
+    EntryFact { kind: EntryKind::NoOp, hash: 0, ..entry(index, 2) }
+}
+
+/// Entry 3 has been replaced by a filler, and replica 4 has been sent an install snapshot of entry 1.
+fn history_with_a_filler() -> HistoryBuilder {
+    let mut history = HistoryBuilder::of_three_with_records();
+    history.push(Fact::Filled { quorum: PARTITION, entries: vec![filler(3)] });
+    history.start_as(4, &[(0, 0)], 0, (0, None), (ReplicaHealth::Sound, members(0, &[])));
+    let start = TrimPoint { prev_index: Index(1), prev_term: Term(1), ..TrimPoint::INITIAL };
+    let (quorum, replica) = (PARTITION, ReplicaId(4));
+    history.push(Fact::Written { quorum, replica, install: Some(start), entries: Vec::new() });
+    history
+}
+
+#[test]
+fn c15_legal_a_new_replica_is_sent_a_filler() {
+    let mut history = history_with_a_filler();
+    history.store(&[4], &[entry(2, 2), filler(3), entry(4, 2)]);
+    history.is_legal();
+}
+
+#[test]
+fn c15_a_new_replica_is_sent_an_empty_entry_that_no_healing_has_made() {
+    let mut history = history_with_a_filler();
+    history.store(&[4], &[entry(2, 2), entry(3, 2), filler(4)]);
+    history.violates(C15, "another log has");
+}
+
+#[test]
+fn c15_a_replica_without_an_install_snapshot_is_sent_a_filler() {
+    let mut history = history_with_a_filler();
+    history.store(&[1, 2], &[entry(5, 2)]);
+    history.commit(1, 5);
+    history.push(Fact::Filled { quorum: PARTITION, entries: vec![filler(5)] });
+    history.store(&[3], &[filler(5)]);
+    history.violates(C15, "another log has");
 }
 
 #[test]
