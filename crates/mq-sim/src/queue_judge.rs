@@ -28,6 +28,9 @@
 //! | Q24 | A lock ends at once if an operator releases it, or a resumed session does not name it. |
 //! | Q25 | No job is isolated before its last attempt, or gets more than five further attempts. |
 //!
+//! While injected memory pressure limits a leader's locks or fills its backlogs, Q10, Q16 and Q21 do not expect credit to get
+//! jobs. Full backlogs also give no priorities, so Q12 does not expect the order of the jobs that were there meanwhile.
+//!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
 mod account;
@@ -35,6 +38,7 @@ mod acks;
 mod consumers;
 mod deaths;
 mod deliveries;
+mod memory;
 mod refusals;
 mod reports;
 mod sessions;
@@ -48,6 +52,7 @@ use crate::job::{JOBS, Job, JobOptions, QUEUES};
 use crate::payload;
 use crate::run_config::RunConfig;
 use account::{Account, DiscardReport, Moment};
+use memory::Memory;
 use mq_engine::{Effect, Engine, Input, PartitionView};
 use mq_log::{MemDisk, Reader};
 use mq_model::Now;
@@ -125,8 +130,7 @@ pub(crate) struct QueueJudge {
     down_at_us: BTreeMap<u32, u64>,
     /// The consumers that have left, and whether each has failed.
     gone: BTreeMap<ConsumerId, bool>,
-    /// Until when each process has had memory for only a few locks. Credit gets no jobs while these are taken.
-    few_locks_until_us: BTreeMap<(BrokerIndex, Incarnation), u64>,
+    memories: BTreeMap<(BrokerIndex, Incarnation), Memory>,
     /// When a leader has last given up all its locks.
     abandoned_at_us: u64,
     /// The latest time that a leader's wall clock has shown.
@@ -169,7 +173,7 @@ impl QueueJudge {
             upset_at_us: BTreeMap::new(),
             down_at_us: BTreeMap::new(),
             gone: BTreeMap::new(),
-            few_locks_until_us: BTreeMap::new(),
+            memories: BTreeMap::new(),
             abandoned_at_us: 0,
             wall_ms_max: 0,
             wall_ms_by_term: BTreeMap::new(),
@@ -195,12 +199,12 @@ impl QueueJudge {
 
     pub(crate) fn before_turn(&mut self, scene: &Scene<'_>, inputs: &[Input]) {
         for input in inputs {
+            self.note_pressure(input, scene);
             match input {
                 Input::PeerDown { broker } => {
                     self.down_at_us.insert(broker.0, scene.now_us);
                     self.note_cut_short(|presence| presence.consumer.broker == broker.0);
                 }
-                Input::Memory(pressure) => self.note_pressure(*pressure, scene),
                 // Jobs that cannot be read wait for the disk.
                 Input::Scanned { outcome: Err(_), .. } => {
                     self.tenures.values_mut().for_each(|tenure| tenure.ready_since_ms.clear());
@@ -295,6 +299,7 @@ impl QueueJudge {
             scene.view.zip(view).filter(|(old, new)| old.serving && new.serving && old.term == new.term);
         let moment = Moment { at_us: scene.now_us, now: scene.now, term: steady.map(|(old, _)| old.term.0) };
         self.follow_tenure(scene, effects, moment);
+        self.follow_shortages(scene, engine, quorum);
         for effect in effects {
             let judged = match effect {
                 Effect::Reply { id, outcome } => {
@@ -353,7 +358,7 @@ impl QueueJudge {
                     .try_for_each(|(offset, job)| self.found(offset, *job, moment.at_us));
             }
             (Asked::Produce(_), Err(api::Error::QueueFull { .. })) => {
-                return self.check_refusal(pending, moment, scene);
+                return self.check_refusal(pending, moment);
             }
             (Asked::Queue(queue, operation), Ok(api::Reply::Queue(reply))) => (*queue, operation, reply),
             _ => return Ok(()),

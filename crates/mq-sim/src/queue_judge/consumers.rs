@@ -67,6 +67,7 @@ impl QueueJudge {
                 && account.fates.get(&item.offset).is_none_or(|fate| fate.grants.is_empty());
         let produced_at_us =
             self.produced_at_us.get(&item.offset).filter(|_| is_dropped && !account.options.has_key_order);
+        let produced_at_us = produced_at_us.filter(|at_us| !self.may_have_held_back(**at_us, moment));
         match produced_at_us.and_then(|at_us| self.greedy(queue, moment).find(|it| it.since_us < *at_us)) {
             Some(greedy) => Err(format!("Q10: {item:?} was dropped in spite of {greedy:?}")),
             None => Ok(()),
@@ -139,6 +140,7 @@ impl QueueJudge {
                 && account.fates[*offset].grants.keys().all(|earlier| earlier.term == token.term)
                 && !self.may_be_settled(queue, **offset)
                 && !self.may_have_died(queue, **offset)
+                && !self.may_be_unsorted(queue, **offset, **returned)
         };
         match account.returned.range(..token.offset).find(is_overtaken) {
             Some((offset, _)) => {
