@@ -10,6 +10,7 @@ mod writer;
 
 use super::admin::AdminAction;
 use super::{ClientIo, Clients, Purpose};
+use crate::broker::{broker_id, broker_index};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::{BrokerIndex, Event};
 use crate::random::Random;
@@ -222,10 +223,23 @@ impl Clients {
         (quorum, request): (QuorumId, ClientRequest),
         io: &mut ClientIo<'_>,
     ) {
-        let all = &mut self.transactions;
-        let known = all.leaders.get(&quorum).copied();
-        let broker = known.unwrap_or_else(|| all.random.below(self.config.brokers as u64) as BrokerIndex);
+        let known = self.transactions.leaders.get(&quorum).copied();
+        let broker = known.unwrap_or_else(|| self.guess_leader(quorum));
         self.send_request(broker, request, Purpose::Transaction(TransactionCall { quorum, kind }), io);
+    }
+
+    /// Any broker while there are faults, and afterwards one with a replica, which knows the leader. A real leader searches
+    /// for overdue transactions by itself, so bad luck here must not use up their deadline.
+    fn guess_leader(&mut self, quorum: QuorumId) -> BrokerIndex {
+        let drawn = self.transactions.random.below(self.config.brokers as u64) as BrokerIndex;
+        let assignment = self.groups.image.assignment(quorum).filter(|_| self.healed_at_us.is_some());
+        let replicas =
+            assignment.filter(|it| it.on(broker_id(drawn)).is_none()).map_or(&[][..], |it| &it.replicas);
+        if replicas.is_empty() {
+            drawn
+        } else {
+            broker_index(replicas[drawn % replicas.len()].replica.broker())
+        }
     }
 
     /// Handles the response of `broker`; `None`: there was none in time.
@@ -246,7 +260,7 @@ impl Clients {
         match &outcome {
             Ok(_) => _ = all.leaders.insert(call.quorum, broker),
             Err(Error::NotLeader { leader, .. }) => {
-                _ = all.leaders.insert(call.quorum, crate::broker::broker_index(*leader));
+                _ = all.leaders.insert(call.quorum, broker_index(*leader));
             }
             Err(error) if writer::is_passing(error) => _ = all.leaders.remove(&call.quorum),
             Err(_) => {}
