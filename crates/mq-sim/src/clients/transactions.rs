@@ -232,14 +232,13 @@ impl Clients {
     /// for overdue transactions by itself, so bad luck here must not use up their deadline.
     fn guess_leader(&mut self, quorum: QuorumId) -> BrokerIndex {
         let drawn = self.transactions.random.below(self.config.brokers as u64) as BrokerIndex;
-        let assignment = self.groups.image.assignment(quorum).filter(|_| self.healed_at_us.is_some());
-        let replicas =
-            assignment.filter(|it| it.on(broker_id(drawn)).is_none()).map_or(&[][..], |it| &it.replicas);
-        if replicas.is_empty() {
-            drawn
-        } else {
-            broker_index(replicas[drawn % replicas.len()].replica.broker())
+        let Some(assignment) = self.groups.image.assignment(quorum) else { return drawn };
+        if self.healed_at_us.is_none() || assignment.on(broker_id(drawn)).is_some() {
+            return drawn;
         }
+
+        let replicas = &assignment.replicas;
+        broker_index(replicas[drawn % replicas.len()].replica.broker())
     }
 
     /// Handles the response of `broker`; `None`: there was none in time.

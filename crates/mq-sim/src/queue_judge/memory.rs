@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// However short memory is, smaller backlogs are not full. The engine's constants are among what is judged.
 const FULL_BACKLOG_BYTES_MIN: u64 = 2 << 10;
 
-/// What one engine was told about memory.
+/// The memory pressure that one engine was told of, and the shortages that follow from it.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     pressures: BTreeMap<BrokerId, Pressure>,
