@@ -226,9 +226,9 @@ impl BrokerDisk {
         self.mem.forget_faults();
         (self.slow_faults, self.hang_faults) = (0, 0);
         self.extra_round_us = 0;
-        // A disk that has stopped stays so, also if its process has not noticed yet.
+        // A stop or an error that has happened still counts, also if the process has not noticed it yet.
         self.stop_at = self.stop_at.filter(|_| self.has_stopped());
-        self.error_at = None;
+        self.error_at = self.error_at.filter(|_| self.has_failed());
         (self.read_errors, self.read_errors_at_start) = (Vec::new(), None);
         self.lift_space_limit();
     }
@@ -257,8 +257,7 @@ mod tests {
     use super::*;
     use mq_log::Disk;
 
-    #[test]
-    fn the_end_of_all_faults_cancels_only_a_stop_that_has_not_happened() {
+    fn new_disk() -> BrokerDisk {
         let options = DiskOptions {
             round_us_min: 1,
             round_us_max: 1,
@@ -268,7 +267,25 @@ mod tests {
             state_log_bytes: 1 << 20,
             journal_unit_bytes: 1 << 10,
         };
-        let mut disk = BrokerDisk::new(MemDisk::new(), options, Random::new(0, "disk"));
+        BrokerDisk::new(MemDisk::new(), options, Random::new(0, "disk"))
+    }
+
+    #[test]
+    fn the_end_of_all_faults_cancels_only_an_error_that_has_not_happened() {
+        let mut disk = new_disk();
+        disk.plan_error(0);
+        disk.clear_faults();
+        assert!(disk.mem().sync_all().is_ok() && !disk.has_failed());
+
+        disk.plan_error(0);
+        assert!(disk.mem().sync_all().is_err());
+        disk.clear_faults();
+        assert!(disk.has_failed());
+    }
+
+    #[test]
+    fn the_end_of_all_faults_cancels_only_a_stop_that_has_not_happened() {
+        let mut disk = new_disk();
         disk.plan_stop(0);
         disk.clear_faults();
         assert!(disk.mem().sync_all().is_ok() && !disk.has_stopped());
