@@ -5,7 +5,7 @@
 use super::Member;
 use crate::LogRead;
 use mq_types::{EntryKind, Index, ReplicaId};
-use raft::Progress;
+use raft::{Progress, ProgressState};
 
 impl Member {
     /// Drops applied entries from memory: those that no peer lacks, and then the oldest until at most `bytes_max` are in
@@ -41,7 +41,10 @@ impl Member {
     pub fn is_in_flight(&self, first: Index) -> bool {
         self.active_peers().any(|(peer, progress)| {
             let next = Index(progress.next_idx);
-            progress.matched < first.0 && next >= first && !self.is_withheld(peer, next)
+            // A new leader does not know what a probed peer has matched, and sends it nothing below `next`.
+            let may_be_sent =
+                if progress.state == ProgressState::Replicate { next >= first } else { next == first };
+            progress.matched < first.0 && may_be_sent && !self.is_withheld(peer, next)
         })
     }
 

@@ -256,6 +256,30 @@ fn an_append_is_no_longer_in_flight_when_a_part_of_it_is_acknowledged() {
 }
 
 #[test]
+fn entries_that_a_probed_peer_already_has_are_not_in_flight() {
+    let mut world = World::new(3);
+    world.leave_last_behind();
+    world.crash(id(1));
+    world.restart(id(2));
+    world.restart(id(3));
+    world.cuts.clear();
+
+    // The new leader learns where the log of replica 3 ends, but its log read is not served.
+    world.member(id(2)).campaign();
+    for _ in 0..10 {
+        world.work_and_sync(id(2));
+        world.work_and_sync(id(3));
+        for message in std::mem::take(&mut world.wire) {
+            world.give(message);
+        }
+    }
+
+    assert_eq!(world.disk(id(3)).last_index(), Index(2));
+    assert!(world.member(id(2)).is_in_flight(Index(3)));
+    assert!(!world.member(id(2)).is_in_flight(Index(2)));
+}
+
+#[test]
 fn a_lost_append_is_sent_again() {
     let mut world = World::new(2);
     world.elect(id(1));
