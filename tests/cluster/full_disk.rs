@@ -224,7 +224,7 @@ async fn filled_by_the_broker(disk: &FileSystem) {
     send_until_refused(&mut bulk, &channel, LARGE_BYTES).await;
     bulk.purge(&channel).await.expect("deletions go on");
     send_until_taken(&mut kept, &channel, &mqd).await;
-    assert_eq!(ballast_bytes(&mqd), whole_bytes, "the reserve was enough, all the time");
+    assert_eq!(ballast_bytes(&mqd), whole_bytes, "the reserve was not enough; the log:\n{}", mqd.log());
     mqd.kill();
     let mqd = Mqd::start(disk.path());
     let acknowledged = kept.check(&mqd.channel().await).await;
