@@ -15,11 +15,25 @@ use std::collections::{BTreeMap, VecDeque};
 /// Entries that are not acknowledged after this time were probably lost, and leave the window, in ms.
 const LOST_AFTER_MS: u64 = 5_000;
 
+/// What the window keeps of the entries of one read.
+pub(crate) struct Append {
+    first_index: Index,
+    size_bytes: usize,
+}
+
+impl Append {
+    pub(crate) fn of(entries: &[Entry]) -> Option<Append> {
+        let size_bytes = APPEND_BYTES_MIN.max(entries.iter().map(|entry| entry.body.len_bytes()).sum());
+        Some(Append { first_index: entries.first()?.index, size_bytes })
+    }
+}
+
 /// Entries that were read and sent.
 struct Sent {
     quorum: QuorumId,
-    first_index: Index,
-    size_bytes: usize,
+    append: Append,
+    /// Another follower may lack the same entries, but it waits for a read of its own, which needs room in the window.
+    receivers: Vec<ReplicaId>,
     /// On the monotonic clock.
     lost_at_ms: u64,
 }
@@ -65,21 +79,19 @@ impl CatchUp {
         }
     }
 
-    /// The shell has carried out a read. There are no entries if it has failed.
+    /// The shell has carried out a read. There is no append if it has failed.
     pub(crate) fn read_done(
         &mut self,
         read: (QuorumId, ReplicaId, LogReadId),
-        entries: &[Entry],
+        append: Option<Append>,
+        receivers: Vec<ReplicaId>,
         now_ms: u64,
     ) {
         self.reading.remove(&read);
-        let Some(first) = entries.first().filter(|_| !is_read_for_healing(read.2)) else { return };
-        self.sent.push(Sent {
-            quorum: read.0,
-            first_index: first.index,
-            size_bytes: APPEND_BYTES_MIN.max(entries.iter().map(|entry| entry.body.len_bytes()).sum()),
-            lost_at_ms: now_ms.saturating_add(LOST_AFTER_MS),
-        });
+        if let Some(append) = append {
+            let lost_at_ms = now_ms.saturating_add(LOST_AFTER_MS);
+            self.sent.push(Sent { quorum: read.0, append, receivers, lost_at_ms });
+        }
     }
 
     /// Takes the reads that were asked for in this turn, and issues as many as the window has room for.
@@ -90,13 +102,14 @@ impl CatchUp {
                 false => self.waiting.push_back(wanted),
             }
         }
-        self.sent.retain(|sent| {
+        self.sent.retain_mut(|sent| {
             let member = replicas.whole_mut(sent.quorum).and_then(|replica| replica.member_mut());
-            turn.now.monotonic_ms < sent.lost_at_ms
-                && member.is_some_and(|member| member.is_in_flight(sent.first_index))
+            let Some(member) = member else { return false };
+            sent.receivers.retain(|receiver| member.is_in_flight(*receiver, sent.append.first_index));
+            turn.now.monotonic_ms < sent.lost_at_ms && !sent.receivers.is_empty()
         });
         let mut used_bytes: usize =
-            self.sent.iter().map(|sent| &sent.size_bytes).chain(self.reading.values()).sum();
+            self.sent.iter().map(|sent| &sent.append.size_bytes).chain(self.reading.values()).sum();
         while used_bytes < self.limits.window_bytes_max
             && let Some(WantedRead { quorum, replica, read, .. }) = self.waiting.pop_front()
         {

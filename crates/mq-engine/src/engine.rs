@@ -3,7 +3,7 @@
 //! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist, and `ticks.rs` which
 //! of them get a tick.
 
-use crate::catch_up::CatchUp;
+use crate::catch_up::{Append, CatchUp};
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller_driver::ControllerDriver;
 use crate::options::{Options, TICK_MS};
@@ -258,11 +258,10 @@ impl Engine {
                 self.delete_if_ordered(quorum, turn);
             }
             Input::LogRead { quorum, replica, read, entries } => {
-                let found = entries.as_deref().unwrap_or_default();
-                self.catch_up.read_done((quorum, replica, read), found, turn.now.monotonic_ms);
-                if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
-                    replica.log_read(read, entries, turn);
-                }
+                let append = entries.as_deref().and_then(Append::of);
+                let here = self.touch(quorum).filter(|here| here.id() == replica);
+                let receivers = here.map(|here| here.log_read(read, entries, turn)).unwrap_or_default();
+                self.catch_up.read_done((quorum, replica, read), append, receivers, turn.now.monotonic_ms);
             }
             Input::Compaction { quorum, replica, report } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {

@@ -516,20 +516,26 @@ impl Replica {
         }
     }
 
-    /// Takes the result of a log read; `None`: the entries could not be read.
-    pub(crate) fn log_read(&mut self, read: LogReadId, entries: Option<Vec<Entry>>, turn: &mut Turn) {
+    /// Takes the result of a log read; `None`: the entries could not be read. Returns the followers that Raft sends them to.
+    pub(crate) fn log_read(
+        &mut self,
+        read: LogReadId,
+        entries: Option<Vec<Entry>>,
+        turn: &mut Turn,
+    ) -> Vec<ReplicaId> {
         if read == refill::REBUILD_READ {
-            return self.refill.log_read(entries.as_deref());
+            self.refill.log_read(entries.as_deref());
+            return Vec::new();
         }
         if is_read_for_healing(read) {
-            return self.heal_with(turn, |healing, context| healing.served_read_done(read, entries, context));
+            self.heal_with(turn, |healing, context| healing.served_read_done(read, entries, context));
+            return Vec::new();
         }
         if entries.is_none() {
             self.reconciler.stall_detector.read_failed();
         }
-        if let Some(member) = &mut self.core.member {
-            member.log_read(mq_raft::LogReadId(read.0), entries.ok_or(mq_raft::LogReadFailed));
-        }
+        let Some(member) = &mut self.core.member else { return Vec::new() };
+        member.log_read(mq_raft::LogReadId(read.0), entries.ok_or(mq_raft::LogReadFailed))
     }
 
     /// Applies retention. `wall_ms`: the time by which age is judged; `None` while the clock is not believed.

@@ -265,12 +265,20 @@ impl Member {
     }
 
     /// Takes the result of a [`LogRead`](crate::LogRead): at least one entry, but perhaps fewer than requested.
-    pub fn log_read(&mut self, id: LogReadId, result: Result<Vec<Entry>, LogReadFailed>) {
+    /// Returns the peers that are sent these entries.
+    pub fn log_read(&mut self, id: LogReadId, result: Result<Vec<Entry>, LogReadFailed>) -> Vec<ReplicaId> {
+        let earlier_count = self.node.raft.msgs.len();
         for waiter in self.node.mut_store().complete_log_read(id, result) {
             self.node.on_entries_fetched(waiter);
         }
         self.node.mut_store().drop_read_entries();
         self.pin_election_timeout();
+
+        let appends = self.node.raft.msgs[earlier_count..].iter().filter(|sent| !sent.entries.is_empty());
+        let mut receivers: Vec<_> = appends.map(|append| ReplicaId(append.to)).collect();
+        receivers.sort_unstable();
+        receivers.dedup();
+        receivers
     }
 
     /// Requests a read index. The request is lost without an answer if there is no leader, if the leader has

@@ -8,13 +8,13 @@ use mq_model::controller;
 use mq_types::message::MessageKind;
 use mq_types::{Offset, QuorumId};
 
-/// Three brokers, and the six partitions that broker 1 leads. Its window has room for one read at a time, and its cache
-/// for 8 KiB.
-fn six_partitions() -> (Cluster, Vec<QuorumId>) {
-    let mut cluster = Cluster::of(3);
-    let mut request = new_topic(3);
+/// Brokers that each have a replica of every partition, and the six partitions that broker 1 leads. Its window has room
+/// for one read at a time, and its cache for 8 KiB.
+fn six_partitions(brokers_count: u32) -> (Cluster, Vec<QuorumId>) {
+    let mut cluster = Cluster::of(brokers_count as usize);
+    let mut request = new_topic(brokers_count);
     if let controller::Request::CreateTopic { partition_count, .. } = &mut request {
-        *partition_count = Some(18);
+        *partition_count = Some(6 * brokers_count);
     }
     let topic = topic_of(cluster.control(&request));
     cluster.pass(1_000);
@@ -56,7 +56,7 @@ fn count_reads(
 
 #[test]
 fn partitions_share_one_cache_which_is_freed_when_the_follower_has_the_entries_or_is_gone() {
-    let (mut cluster, quorums) = six_partitions();
+    let (mut cluster, quorums) = six_partitions(3);
     for (away_ms, reads) in [(100, 4), (100, 4), (1_500, 6)] {
         miss_records(&mut cluster, &quorums, away_ms);
         assert_eq!(count_reads(&mut cluster, &quorums, 1_000, |_| ()), reads, "away for {away_ms} ms");
@@ -66,7 +66,7 @@ fn partitions_share_one_cache_which_is_freed_when_the_follower_has_the_entries_o
 
 #[test]
 fn a_full_window_holds_back_reads_until_its_entries_are_acknowledged_or_given_up() {
-    let (mut cluster, quorums) = six_partitions();
+    let (mut cluster, quorums) = six_partitions(3);
     miss_records(&mut cluster, &quorums, 1_500);
     assert_eq!(
         count_reads(&mut cluster, &quorums, 4_000, |cluster| cluster.lost = Some(MessageKind::Append)),
@@ -78,8 +78,35 @@ fn a_full_window_holds_back_reads_until_its_entries_are_acknowledged_or_given_up
 }
 
 #[test]
+fn entries_leave_the_window_although_another_follower_waits_for_the_same_ones() {
+    let (mut cluster, quorums) = six_partitions(5);
+    cluster.cut.insert(3);
+    miss_records(&mut cluster, &quorums, 1_500);
+    cluster.cut.insert(3);
+
+    // Broker 3 is slow to take the first append. Broker 4 returns meanwhile, and asks for the same entries.
+    let (mut delayed, mut steps_count) = (Vec::new(), 0);
+    count_reads(&mut cluster, &quorums, 2_000, |cluster| {
+        steps_count += 1;
+        let inputs = &mut cluster.brokers[2].shards[0].inputs;
+        if steps_count < 100 {
+            delayed.append(inputs);
+        } else {
+            inputs.splice(..0, delayed.drain(..));
+        }
+        if steps_count == 10 {
+            cluster.cut.clear();
+        }
+    });
+
+    for broker in [2, 3] {
+        assert!(quorums.iter().all(|quorum| cluster.end_of(broker, *quorum) == Offset(30)), "at {broker}");
+    }
+}
+
+#[test]
 fn records_that_a_follower_has_no_room_for_are_not_read_again_and_again() {
-    let (mut cluster, quorums) = six_partitions();
+    let (mut cluster, quorums) = six_partitions(3);
     cluster.brokers[2].shards[0].inputs.push(Input::DiskRoom { available: false });
     miss_records(&mut cluster, &quorums, 1_500);
     assert_eq!(count_reads(&mut cluster, &quorums, 3_000, |_| ()), 6);

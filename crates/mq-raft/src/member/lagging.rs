@@ -36,10 +36,10 @@ impl Member {
         })
     }
 
-    /// Whether the append that begins at `first`, which was read for a peer, may still be on its way: it is neither
+    /// Whether the append that begins at `first`, and that was sent to `receiver`, may still be on its way: it is neither
     /// acknowledged nor rejected. A follower may take only its beginning, up to a second change of the members.
-    pub fn is_in_flight(&self, first: Index) -> bool {
-        self.active_peers().any(|(peer, progress)| {
+    pub fn is_in_flight(&self, receiver: ReplicaId, first: Index) -> bool {
+        self.active_peers().filter(|(peer, _)| *peer == receiver).any(|(peer, progress)| {
             let next = Index(progress.next_idx);
             // A new leader does not know what a probed peer has matched, and sends it nothing below `next`.
             let may_be_sent =

@@ -248,11 +248,11 @@ fn an_append_is_no_longer_in_flight_when_a_part_of_it_is_acknowledged() {
     world.elect(id(1));
     world.propose(id(1), &["a", "b"]);
     world.work(id(1));
-    assert!(world.member(id(1)).is_in_flight(Index(3)));
+    assert!(world.member(id(1)).is_in_flight(id(2), Index(3)));
     world.wire.iter_mut().for_each(|append| append.entries.truncate(1));
     world.settle();
     assert_eq!(world.disk(id(2)).last_index(), Index(3));
-    assert!(!world.member(id(1)).is_in_flight(Index(3)));
+    assert!(!world.member(id(1)).is_in_flight(id(2), Index(3)));
 }
 
 #[test]
@@ -275,8 +275,8 @@ fn entries_that_a_probed_peer_already_has_are_not_in_flight() {
     }
 
     assert_eq!(world.disk(id(3)).last_index(), Index(2));
-    assert!(world.member(id(2)).is_in_flight(Index(3)));
-    assert!(!world.member(id(2)).is_in_flight(Index(2)));
+    assert!(world.member(id(2)).is_in_flight(id(3), Index(3)));
+    assert!(!world.member(id(2)).is_in_flight(id(3), Index(2)));
 }
 
 #[test]
