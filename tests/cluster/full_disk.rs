@@ -3,12 +3,14 @@
 //! The data directory is a small ext4, XFS or btrfs of its own. That needs root, loop devices and the file system's
 //! tools; where they are missing, the test says so.
 
+use mq_log::{Disk, DiskFile, OsDisk};
 use mq_proto::v1::CheckHealthRequest;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::file_system::{FileSystem, Filler};
 use mq_tests::process::{Mqd, scratch};
 use mq_tests::recorded::{RecordedTopic, reason};
 use mq_wait::{eventually, require, wait_at_most};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -100,6 +102,13 @@ fn wait_for_ballast(mqd: &Mqd, whole_bytes: Option<u64>) -> u64 {
         }
         Err(format!("the ballast has {bytes} bytes; the log:\n{}", mqd.log()))
     })
+}
+
+/// Asserts that the reserve has been enough. The log is checked too, because released ballast is soon refilled.
+fn assert_ballast_unused(mqd: &Mqd, whole_bytes: u64) {
+    let log = mqd.log();
+    assert_eq!(ballast_bytes(mqd), whole_bytes, "the log:\n{log}");
+    assert!(!log.contains("ballast was released"), "{log}");
 }
 
 /// Waits until every shard has noticed that the disk is full. Each measures the free space for itself, now and then.
@@ -224,11 +233,30 @@ async fn filled_by_the_broker(disk: &FileSystem) {
     send_until_refused(&mut bulk, &channel, LARGE_BYTES).await;
     bulk.purge(&channel).await.expect("deletions go on");
     send_until_taken(&mut kept, &channel, &mqd).await;
-    assert_eq!(ballast_bytes(&mqd), whole_bytes, "the reserve was not enough; the log:\n{}", mqd.log());
+    assert_ballast_unused(&mqd, whole_bytes);
     mqd.kill();
     let mqd = Mqd::start(disk.path());
     let acknowledged = kept.check(&mqd.channel().await).await;
     assert!(acknowledged >= 3, "{acknowledged} records were acknowledged");
+}
+
+#[tokio::test]
+#[ignore = "needs root: cargo xtask ci"]
+async fn the_free_space_of_a_btrfs_follows_allocations_between_its_commits() {
+    run_on(Kind::Btrfs, async |file_system: &FileSystem| {
+        file_system.set_commit_interval(LIMIT);
+        let disk = OsDisk::new(file_system.path());
+        let (writer, initial_bytes) = (disk.for_writer(), file_system.available_bytes());
+
+        for mebibytes in 1..=80_u64 {
+            let file = writer.create(Path::new(&mebibytes.to_string())).expect("there is room");
+            file.allocate(1 << 20).expect("there is room");
+            let reported_bytes = disk.capacity().expect("it is mounted").available_bytes;
+            let free_bytes = initial_bytes - (mebibytes << 20);
+            assert!(reported_bytes * 3 / 4 <= free_bytes, "{reported_bytes} reported, {free_bytes} free");
+        }
+    })
+    .await;
 }
 
 /// Waits until health has exactly these findings about the disk.

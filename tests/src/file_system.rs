@@ -114,6 +114,12 @@ impl FileSystem {
         Ok(FileSystem { at: at.to_owned() })
     }
 
+    /// Sets how often a btrfs commits its transaction, and so updates its free space.
+    pub fn set_commit_interval(&self, interval: Duration) {
+        let options = format!("remount,commit={}", interval.as_secs());
+        run(Command::new("mount").args(["-o", &options]).arg(&self.at)).expect("it is a mounted btrfs");
+    }
+
     /// The mount point.
     pub fn path(&self) -> &Path {
         &self.at

@@ -31,6 +31,7 @@ mod os_read;
 mod os_scan;
 mod os_space;
 mod os_sync_threads;
+mod os_uncounted;
 
 pub use mem::{Fault, MemDisk, MemFile, MemMap};
 pub use mem_crash::{ChangedPart, Crash, UnsyncedChange};

@@ -1,9 +1,9 @@
 //! The real disk: files below one directory, accessed by plain system calls.
 
 use super::descriptor_pool::DescriptorPool;
-use super::os_file::{Mode, OsFile, PooledFile};
+use super::os_file::{Mode, OsFile, PooledFile, Uncounted};
 use super::os_sync_threads::SyncThreads;
-use super::{Capacity, DirEntry, Disk, SyncError, SyncJob};
+use super::{Capacity, DirEntry, Disk, SyncError, SyncJob, os_space};
 use mq_platform::{FileSystem, platform};
 use std::fs::{self, File};
 use std::io;
@@ -29,6 +29,8 @@ pub struct OsDisk {
     descriptors: Arc<DescriptorPool<PooledFile>>,
     /// Shared with the disks of all writers.
     sync_threads: Arc<SyncThreads>,
+    /// Shared with the disks of all writers.
+    uncounted: Uncounted,
     /// The user and group that own new files and directories. `None`: this process's user.
     owner: Option<(u32, u32)>,
 }
@@ -58,9 +60,19 @@ impl OsDisk {
     fn open_root(root: PathBuf, writable: bool, descriptors: Arc<DescriptorPool<PooledFile>>) -> OsDisk {
         let root_handle = descriptors.open(|| File::open(&root));
         let can_sync_all = root_handle.as_ref().is_ok_and(|root| platform().can_sync_file_system(root));
+        let uncounted = root_handle.as_ref().is_ok_and(os_space::is_on_btrfs).then(Arc::default);
         let (root, root_handle) = (Arc::new(root), Arc::new(root_handle));
         let sync_threads = SyncThreads::new(0);
-        OsDisk { root, writable, root_handle, can_sync_all, descriptors, sync_threads, owner: None }
+        OsDisk {
+            root,
+            writable,
+            root_handle,
+            can_sync_all,
+            descriptors,
+            sync_threads,
+            uncounted,
+            owner: None,
+        }
     }
 
     /// Opens this directory for an offline tool, which may run as another user than the broker. New files are given
@@ -104,6 +116,12 @@ impl OsDisk {
         &self.root
     }
 
+    fn reported_capacity(&self) -> io::Result<Capacity> {
+        let stats = rustix::fs::statvfs(&*self.root)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
+        Ok(Capacity { available_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
+    }
+
     fn writable_path(&self, path: &Path) -> io::Result<PathBuf> {
         if !self.writable {
             return Err(io::Error::new(
@@ -120,17 +138,17 @@ impl Disk for OsDisk {
 
     fn create(&self, path: &Path) -> io::Result<OsFile> {
         let path = self.writable_path(path)?;
-        let file = OsFile::create(&self.descriptors, &path)?;
+        let file = OsFile::create(&self.descriptors, &self.uncounted, &path)?;
         self.give_to_owner(&path)?;
         Ok(file)
     }
 
     fn open(&self, path: &Path) -> io::Result<OsFile> {
-        OsFile::open(&self.descriptors, &self.root.join(path), self.writable, Mode::Cached)
+        OsFile::open(&self.descriptors, &self.uncounted, &self.root.join(path), self.writable, Mode::Cached)
     }
 
     fn open_for_scan(&self, path: &Path) -> io::Result<OsFile> {
-        OsFile::open(&self.descriptors, &self.root.join(path), self.writable, Mode::Scan)
+        OsFile::open(&self.descriptors, &self.uncounted, &self.root.join(path), self.writable, Mode::Scan)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -142,9 +160,15 @@ impl Disk for OsDisk {
     }
 
     fn capacity(&self) -> io::Result<Capacity> {
-        let stats = rustix::fs::statvfs(&*self.root)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
-        Ok(Capacity { available_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
+        let reported = self.reported_capacity()?;
+        if !self.uncounted.as_ref().is_some_and(|it| it.take_if_excessive(reported.available_bytes)) {
+            return Ok(reported);
+        }
+        // A failed write is reported to each handle, so a new one takes that report from no writer.
+        if let Ok(root) = self.descriptors.open(|| File::open(&*self.root)) {
+            let _ = platform().sync_file_system(&root);
+        }
+        self.reported_capacity()
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<DirEntry>> {
@@ -206,7 +230,7 @@ impl Disk for OsDisk {
 
     fn for_writer(&self) -> OsDisk {
         let disk = OsDisk::open_root(self.root.to_path_buf(), self.writable, Arc::clone(&self.descriptors));
-        let sync_threads = Arc::clone(&self.sync_threads);
-        OsDisk { owner: self.owner, sync_threads, ..disk }.allow_syncfs(self.can_sync_all)
+        let (sync_threads, uncounted) = (Arc::clone(&self.sync_threads), self.uncounted.clone());
+        OsDisk { owner: self.owner, sync_threads, uncounted, ..disk }.allow_syncfs(self.can_sync_all)
     }
 }

@@ -1,6 +1,7 @@
 //! An open file of the real disk, whose descriptor comes from a pool.
 
 use super::descriptor_pool::{Closable, DescriptorPool};
+use super::os_uncounted::UncountedSpace;
 use super::{DIRECT_BLOCK_BYTES, DiskFile, OsMap, os_direct, os_read, os_scan, os_space};
 use mq_platform::platform;
 use std::fs::{self, File, OpenOptions};
@@ -29,6 +30,7 @@ pub(super) struct PooledFile {
     writable: bool,
     mode: Mode,
     descriptors: Pool,
+    uncounted: Uncounted,
     descriptor: Mutex<Descriptor>,
     /// Locked during a sync. The kernel reports a failed write only once, so a round must not miss what a checkpoint is told.
     syncing: Mutex<()>,
@@ -47,6 +49,8 @@ pub(super) enum Mode {
 }
 
 type Pool = Arc<DescriptorPool<PooledFile>>;
+/// `None`: the file system counts each allocation at once.
+pub(super) type Uncounted = Option<Arc<UncountedSpace>>;
 
 /// The descriptor of a file, while the file has one.
 #[derive(Debug, Default)]
@@ -84,13 +88,14 @@ impl FileIdentity {
 }
 
 impl PooledFile {
-    fn new(pool: &Pool, path: &Path, writable: bool, mode: Mode) -> Arc<PooledFile> {
+    fn new(pool: &Pool, uncounted: &Uncounted, path: &Path, writable: bool, mode: Mode) -> Arc<PooledFile> {
         let (path, descriptors) = (path.into(), Arc::clone(pool));
         Arc::new(PooledFile {
             path,
             writable,
             mode,
             descriptors,
+            uncounted: uncounted.clone(),
             descriptor: Mutex::default(),
             syncing: Mutex::default(),
         })
@@ -157,17 +162,23 @@ impl Drop for PooledFile {
 }
 
 impl OsFile {
-    pub(super) fn create(pool: &Pool, path: &Path) -> io::Result<OsFile> {
+    pub(super) fn create(pool: &Pool, uncounted: &Uncounted, path: &Path) -> io::Result<OsFile> {
         let created =
             pool.open(|| OpenOptions::new().read(true).write(true).create_new(true).mode(0o640).open(path))?;
         os_space::overwrite_in_place(&created);
-        let file = PooledFile::new(pool, path, true, Mode::Cached);
+        let file = PooledFile::new(pool, uncounted, path, true, Mode::Cached);
         file.set_open(&mut file.descriptor(), created)?;
         Ok(OsFile(file))
     }
 
-    pub(super) fn open(pool: &Pool, path: &Path, writable: bool, mode: Mode) -> io::Result<OsFile> {
-        let file = OsFile(PooledFile::new(pool, path, writable, mode));
+    pub(super) fn open(
+        pool: &Pool,
+        uncounted: &Uncounted,
+        path: &Path,
+        writable: bool,
+        mode: Mode,
+    ) -> io::Result<OsFile> {
+        let file = OsFile(PooledFile::new(pool, uncounted, path, writable, mode));
         file.file_for_reading()?;
         Ok(file)
     }
@@ -241,7 +252,8 @@ impl DiskFile for OsFile {
         let open_flags =
             platform().direct_write_flags(&*self.file_for_reading().ok()?, DIRECT_BLOCK_BYTES)?;
         let mode = Mode::Direct { open_flags };
-        let direct = OsFile::open(&self.0.descriptors, &self.0.path, self.0.writable, mode).ok()?;
+        let PooledFile { descriptors, uncounted, path, writable, .. } = &*self.0;
+        let direct = OsFile::open(descriptors, uncounted, path, *writable, mode).ok()?;
         let identity = direct.0.descriptor().identity;
         (identity == self.0.descriptor().identity).then_some(direct)
     }
@@ -264,7 +276,10 @@ impl DiskFile for OsFile {
     fn allocate(&self, end: u64) -> io::Result<()> {
         let allocated_end = self.0.descriptor().allocated_end;
         if end > allocated_end {
-            os_space::allocate(&*self.file_for_writing()?, allocated_end..end)?;
+            let added_bytes = os_space::allocate(&*self.file_for_writing()?, allocated_end..end)?;
+            if let Some(uncounted) = &self.0.uncounted {
+                uncounted.add(added_bytes);
+            }
             self.0.descriptor().allocated_end = end;
         }
         Ok(())

@@ -9,8 +9,9 @@ use std::ops::Range;
 /// The unit of `stat`'s block count, whatever the block size of the file system is.
 const STAT_BLOCK_BYTES: u64 = 512;
 
-/// Allocates a range of a file whose bytes before the range are allocated. The length does not change.
-pub(super) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+/// Allocates a range of a file whose bytes before the range are allocated. The length does not change. Returns how many
+/// bytes that has taken from the free space.
+pub(super) fn allocate(file: &File, range: Range<u64>) -> io::Result<u64> {
     let stat = rustix::fs::fstat(file)?;
     let (len, allocated_bytes) = (stat.st_size as u64, stat.st_blocks as u64 * STAT_BLOCK_BYTES);
     // XFS needs free space for the whole range of a call, also for the part that is allocated already. So begin after
@@ -21,12 +22,13 @@ pub(super) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     };
     let start = range.start.max(held_end);
     if start >= range.end {
-        return Ok(());
+        return Ok(0);
     }
     // Check the free space first: when `fallocate` runs out of space half way, the first half stays allocated. Some
     // file systems report no size at all. btrfs counts freed space only after its next commit, which `fallocate` forces.
     let stats = rustix::fs::fstatvfs(file)?;
-    let is_short = range.end.saturating_sub(allocated_bytes) > stats.f_bavail * stats.f_frsize;
+    let added_bytes = range.end.saturating_sub(allocated_bytes);
+    let is_short = added_bytes > stats.f_bavail * stats.f_frsize;
     let exceeds_disk = range.end > stats.f_blocks * stats.f_frsize;
     if stats.f_blocks > 0 && is_short && (exceeds_disk || !is_on_btrfs(file)) {
         return Err(io::ErrorKind::StorageFull.into());
@@ -34,7 +36,8 @@ pub(super) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     // The length stays at the end of the frames, so that recovery need not read through zeros. Syncs cost the same either
     // way, because the allocated blocks must be marked as written in both cases. Where space cannot be reserved, a later
     // write may fail on a full disk, which ends the process.
-    platform().preallocate(file, start..range.end)
+    platform().preallocate(file, start..range.end)?;
+    Ok(added_bytes)
 }
 
 /// Extends a short file on btrfs to a whole block. btrfs moves the bytes of a short file into its metadata, and gives up
@@ -63,6 +66,6 @@ pub(super) fn overwrite_in_place(file: &File) {
     }
 }
 
-fn is_on_btrfs(file: &File) -> bool {
+pub(super) fn is_on_btrfs(file: &File) -> bool {
     platform().file_system(file) == Some(FileSystem::Btrfs)
 }
