@@ -11,9 +11,10 @@ use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_tests::cluster::{Cluster, Port};
+use mq_tests::segments::replica_files;
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tonic::{Code, Request, Status};
 
 /// `admin:a-long-password`.
@@ -89,14 +90,11 @@ async fn check_routing(cluster: &Cluster, bindings_counts: &[usize]) {
 
 /// The snapshot files of the metadata, on each broker.
 fn snapshots(cluster: &Cluster) -> Vec<BTreeSet<PathBuf>> {
-    let list = |dir: PathBuf| fs::read_dir(dir).expect("it is readable").flatten().map(|entry| entry.path());
-    let is_metadata =
-        |dir: &PathBuf| dir.file_name().is_some_and(|it| it.to_string_lossy().starts_with("0-"));
-    let is_snapshot = |file: &PathBuf| file.extension().is_some_and(|it| it == "snap");
-
+    let is_of_metadata = |file: &PathBuf| {
+        file.parent().and_then(Path::file_name).is_some_and(|dir| dir.to_string_lossy().starts_with("0-"))
+    };
     let data_dirs = cluster.live_files("the brokers must survive a snapshot").into_iter();
-    let files = data_dirs.map(|dir| list(dir.join("quorums")).filter(is_metadata).flat_map(list));
-    files.map(|files| files.filter(is_snapshot).collect()).collect()
+    data_dirs.map(|dir| replica_files(&dir, "snap").filter(is_of_metadata).collect()).collect()
 }
 
 /// Changes the metadata until every broker has written a new snapshot of it.
