@@ -233,7 +233,14 @@ impl Clients {
         for (call, request) in std::mem::take(&mut all.outbox) {
             let all = self.jobs.as_mut().expect("this run has queues");
             let known = if matches!(call, JobCall::Stray { .. }) { all.former_leader } else { all.leader };
-            let broker = known.unwrap_or_else(|| all.random.below(self.config.brokers as u64) as BrokerIndex);
+            let broker = match known {
+                Some(broker) => broker,
+                None => {
+                    let drawn = all.random.below(self.config.brokers as u64) as BrokerIndex;
+                    let quorum = all.quorum();
+                    self.guess_leader(quorum, drawn)
+                }
+            };
             self.send_request(broker, request, Purpose::Job(call), io);
         }
         if moves && !is_healed {

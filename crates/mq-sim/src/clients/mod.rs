@@ -13,7 +13,7 @@ mod producer;
 mod publishers;
 mod transactions;
 
-use crate::broker::broker_index;
+use crate::broker::{broker_id, broker_index};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, CallId, Event};
@@ -192,6 +192,18 @@ impl Clients {
             self.groups.image = Arc::clone(image);
         }
         self.metadata.observe_image(image, context);
+    }
+
+    /// The drawn broker while there are faults, and afterwards one with a replica, which knows the leader. Real clients have
+    /// the metadata, so bad luck here must not use up a deadline.
+    fn guess_leader(&self, quorum: QuorumId, drawn: BrokerIndex) -> BrokerIndex {
+        let Some(assignment) = self.groups.image.assignment(quorum) else { return drawn };
+        if self.healed_at_us.is_none() || assignment.on(broker_id(drawn)).is_some() {
+            return drawn;
+        }
+
+        let replicas = &assignment.replicas;
+        broker_index(replicas[drawn % replicas.len()].replica.broker())
     }
 
     /// The number of requests so far.

@@ -10,7 +10,7 @@ mod writer;
 
 use super::admin::AdminAction;
 use super::{ClientIo, Clients, Purpose};
-use crate::broker::{broker_id, broker_index};
+use crate::broker::broker_index;
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::{BrokerIndex, Event};
 use crate::random::Random;
@@ -224,21 +224,11 @@ impl Clients {
         io: &mut ClientIo<'_>,
     ) {
         let known = self.transactions.leaders.get(&quorum).copied();
-        let broker = known.unwrap_or_else(|| self.guess_leader(quorum));
+        let broker = known.unwrap_or_else(|| {
+            let drawn = self.transactions.random.below(self.config.brokers as u64) as BrokerIndex;
+            self.guess_leader(quorum, drawn)
+        });
         self.send_request(broker, request, Purpose::Transaction(TransactionCall { quorum, kind }), io);
-    }
-
-    /// Any broker while there are faults, and afterwards one with a replica, which knows the leader. A real leader searches
-    /// for overdue transactions by itself, so bad luck here must not use up their deadline.
-    fn guess_leader(&mut self, quorum: QuorumId) -> BrokerIndex {
-        let drawn = self.transactions.random.below(self.config.brokers as u64) as BrokerIndex;
-        let Some(assignment) = self.groups.image.assignment(quorum) else { return drawn };
-        if self.healed_at_us.is_none() || assignment.on(broker_id(drawn)).is_some() {
-            return drawn;
-        }
-
-        let replicas = &assignment.replicas;
-        broker_index(replicas[drawn % replicas.len()].replica.broker())
     }
 
     /// Handles the response of `broker`; `None`: there was none in time.
