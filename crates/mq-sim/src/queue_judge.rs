@@ -61,7 +61,7 @@ use mq_model::image::Image;
 use mq_model::queues::{
     ConsumerId, OWN_FAILURES, Operation, Pull, Pulled, Reply, Role, Selection, Verdict, WORKER_SESSIONS,
 };
-use mq_types::{Level, QuorumId};
+use mq_types::{BrokerId, Level, QuorumId};
 pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
 use tenure::Tenure;
@@ -131,6 +131,9 @@ pub(crate) struct QueueJudge {
     /// The consumers that have left, and whether each has failed.
     gone: BTreeMap<ConsumerId, bool>,
     memories: BTreeMap<(BrokerIndex, Incarnation), Memory>,
+    /// The brokers that any image has assigned the partition to. A leader's image may be an old one.
+    assigned_brokers: BTreeSet<BrokerId>,
+    election_timeout_ms: u64,
     /// When a leader has last given up all its locks.
     abandoned_at_us: u64,
     /// The latest time that a leader's wall clock has shown.
@@ -174,6 +177,8 @@ impl QueueJudge {
             down_at_us: BTreeMap::new(),
             gone: BTreeMap::new(),
             memories: BTreeMap::new(),
+            assigned_brokers: BTreeSet::new(),
+            election_timeout_ms: config.election_timeout_ms,
             abandoned_at_us: 0,
             wall_ms_max: 0,
             wall_ms_by_term: BTreeMap::new(),
@@ -194,6 +199,8 @@ impl QueueJudge {
             *id = id.or(topic.queues.get(name).map(|queue| queue.id));
         }
         let quorum = topic.partitions[0].quorum;
+        let replicas = image.assignment(quorum).into_iter().flat_map(|assignment| &assignment.replicas);
+        self.assigned_brokers.extend(replicas.map(|assigned| assigned.replica.broker()));
         self.quorum.replace(quorum).is_none().then_some(quorum)
     }
 

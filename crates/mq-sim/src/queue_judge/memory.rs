@@ -2,7 +2,7 @@
 
 use super::account::Moment;
 use super::{QueueJudge, Scene};
-use crate::broker::broker_id;
+use crate::time::TICK_US;
 use mq_engine::{Engine, Input, PeerMessage};
 use mq_model::pressure::{Pressure, StateKind};
 use mq_types::{BrokerId, QuorumId};
@@ -10,14 +10,18 @@ use std::collections::BTreeMap;
 
 /// However short memory is, smaller backlogs are not full. The engine's constants are among what is judged.
 const FULL_BACKLOG_BYTES_MIN: u64 = 2 << 10;
+/// The pressure of a broker that has been silent for this many election timeouts excuses nothing.
+const SILENT_TIMEOUTS_MAX: u64 = 3;
 
 /// The memory pressure that one engine was told of, and the shortages that follow from it.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
-    pressures: BTreeMap<BrokerId, Pressure>,
+    own: Option<Pressure>,
+    /// What the other brokers have reported, and how many ticks ago.
+    heard: BTreeMap<BrokerId, (Pressure, u64)>,
     /// The leader's own broker has room for only a few locks.
     few_locks: Shortage,
-    /// Some broker has no room for backlogs, and those of this partition count as full.
+    /// A broker of this partition has no room for backlogs, and those of this partition count as full.
     full_backlogs: Shortage,
 }
 
@@ -45,21 +49,28 @@ impl Shortage {
 
 impl QueueJudge {
     pub(super) fn note_pressure(&mut self, input: &Input, scene: &Scene<'_>) {
-        let (broker, pressure) = match input {
-            Input::Memory(pressure) => (broker_id(scene.process.0), *pressure),
-            Input::Peer(PeerMessage::Pulse(pulse)) => (pulse.broker, pulse.pressure),
-            Input::PeerDown { broker } => (*broker, Pressure::NONE),
-            _ => return,
-        };
-        self.memories.entry(scene.process).or_default().pressures.insert(broker, pressure);
+        let memory = self.memories.entry(scene.process).or_default();
+        match input {
+            Input::Memory(pressure) => memory.own = Some(*pressure),
+            Input::Peer(PeerMessage::Pulse(pulse)) => {
+                _ = memory.heard.insert(pulse.broker, (pulse.pressure, 0))
+            }
+            Input::PeerDown { broker } => _ = memory.heard.remove(broker),
+            Input::Tick => memory.heard.retain(|_, (_, ticks)| {
+                *ticks += 1;
+                *ticks * TICK_US / 1_000 <= SILENT_TIMEOUTS_MAX * self.election_timeout_ms
+            }),
+            _ => {}
+        }
     }
 
     /// Notes the shortages at the end of a turn. A job's wait is timed only from the end of the last one.
     pub(super) fn follow_shortages(&mut self, scene: &Scene<'_>, engine: &Engine, quorum: QuorumId) {
         let Some(memory) = self.memories.get_mut(&scene.process) else { return };
-        let own = memory.pressures.get(&broker_id(scene.process.0));
-        let has_few_locks = own.is_some_and(|pressure| pressure.is_full(StateKind::Deliveries));
-        let has_full_backlogs = memory.pressures.values().any(|it| it.is_full(StateKind::Backlogs))
+        let has_few_locks = memory.own.is_some_and(|pressure| pressure.is_full(StateKind::Deliveries));
+        let members = memory.heard.iter().filter(|(broker, _)| self.assigned_brokers.contains(broker));
+        let mut pressures = members.map(|(_, (pressure, _))| *pressure).chain(memory.own);
+        let has_full_backlogs = pressures.any(|it| it.is_full(StateKind::Backlogs))
             && engine.queue_state(quorum).is_some_and(|state| state.size_bytes() >= FULL_BACKLOG_BYTES_MIN);
 
         let seen = [
