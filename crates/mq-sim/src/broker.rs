@@ -293,7 +293,7 @@ impl Broker {
     ) -> ExitReason {
         if self.disk.has_stopped() {
             ExitReason::Stopped
-        } else if self.disk.has_failed() {
+        } else if self.disk.is_planned_write_error(error) {
             sometimes!("a disk failed a write or a sync");
             ExitReason::DiskFailed
         } else if self.disk.is_planned_read_error(error, first_read) {

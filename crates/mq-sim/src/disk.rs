@@ -6,15 +6,17 @@ use crate::journal_flips;
 use crate::random::Random;
 use crate::run_config::DiskOptions;
 use crate::sometimes;
-use mq_log::MemDisk;
 use mq_log::disk::{Crash, Fault};
+use mq_log::{MemDisk, PersistError};
 use mq_writer::{DiskReserve, DiskSpace};
 use std::error::Error;
 use std::io;
 use std::ops::Range;
 
-/// The error number of a read that a planned fault has failed.
+/// The error number of an operation that a planned fault has failed.
 const EIO: i32 = 5;
+/// A round fails with this text if a checkpoint has met the error of a planned fault.
+const FAILED_CHECKPOINT: &str = "a checkpoint's sync of this file has failed";
 /// How many times slower a slow disk is.
 const SLOW_TIMES: u64 = 100;
 /// Records are refused when less than this is free, in bytes, so that votes, trims and deletions still find room.
@@ -158,18 +160,26 @@ impl BrokerDisk {
     }
 
     /// Whether a planned fault has failed an operation of this process.
-    pub(crate) fn has_failed(&self) -> bool {
+    fn has_failed(&self) -> bool {
         self.error_at.is_some_and(|at| self.mem.operations() > at)
+    }
+
+    /// Whether a planned fault of a write or a sync has caused this error. The log tolerates some of those, and they must
+    /// not excuse a failure of another kind.
+    pub(crate) fn is_planned_write_error(&self, error: &(dyn Error + 'static)) -> bool {
+        let recalls_failure = match error.downcast_ref() {
+            Some(PersistError::Failed) => true,
+            _ => error.to_string().contains(FAILED_CHECKPOINT),
+        };
+        self.has_failed() && (has_eio(error) || recalls_failure)
     }
 
     /// Whether a planned fault has caused this error of an operation that began at the read `first_read`. The fault need
     /// not have hit the latest read: the log reads on to see whether an error repeats.
     pub(crate) fn is_planned_read_error(&self, error: &(dyn Error + 'static), first_read: u64) -> bool {
-        let causes = std::iter::successors(Some(error), |&error| error.source());
-        let mut codes = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
         let was_hit =
             |planned: &Range<u64>| planned.start.max(first_read) < planned.end.min(self.mem.reads());
-        codes.any(|code| code == EIO) && self.read_errors.iter().any(was_hit)
+        has_eio(error) && self.read_errors.iter().any(was_hit)
     }
 
     /// Ends the process, or cuts the machine's power, which loses unsynced data. Clears the planned faults.
@@ -234,6 +244,11 @@ impl BrokerDisk {
     }
 }
 
+fn has_eio(error: &(dyn Error + 'static)) -> bool {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error()).any(|code| code == EIO)
+}
+
 impl DiskSpace for BrokerDisk {
     fn has_room(&mut self, had_room: bool) -> bool {
         let Some(reserve) = &mut self.reserve else { return true };
@@ -278,9 +293,10 @@ mod tests {
         assert!(disk.mem().sync_all().is_ok() && !disk.has_failed());
 
         disk.plan_error(0);
-        assert!(disk.mem().sync_all().is_err());
+        let error = disk.mem().sync_all().unwrap_err();
         disk.clear_faults();
-        assert!(disk.has_failed());
+        assert!(disk.is_planned_write_error(&error));
+        assert!(!disk.is_planned_write_error(&io::Error::from(io::ErrorKind::NotFound)));
     }
 
     #[test]
