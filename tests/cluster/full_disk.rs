@@ -246,7 +246,8 @@ async fn the_free_space_of_a_btrfs_follows_allocations_between_its_commits() {
     run_on(Kind::Btrfs, async |file_system: &FileSystem| {
         file_system.set_commit_interval(LIMIT);
         let disk = OsDisk::new(file_system.path());
-        let (writer, initial_bytes) = (disk.for_writer(), file_system.available_bytes());
+        let writer = disk.for_writer();
+        let initial_bytes = file_system.available_bytes();
 
         for mebibytes in 1..=80_u64 {
             let file = writer.create(Path::new(&mebibytes.to_string())).expect("there is room");

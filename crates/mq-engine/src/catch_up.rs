@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// Entries that are not acknowledged after this time were probably lost, and leave the window, in ms.
 const LOST_AFTER_MS: u64 = 5_000;
 
-/// What the window keeps of the entries of one read.
+/// The position and the size of the entries of one read.
 pub(crate) struct Append {
     first_index: Index,
     size_bytes: usize,

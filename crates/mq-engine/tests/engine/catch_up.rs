@@ -85,7 +85,8 @@ fn entries_leave_the_window_although_another_follower_waits_for_the_same_ones() 
     cluster.cut.insert(3);
 
     // Broker 3 is slow to take the first append. Broker 4 returns meanwhile, and asks for the same entries.
-    let (mut delayed, mut steps_count) = (Vec::new(), 0);
+    let mut delayed = Vec::new();
+    let mut steps_count = 0;
     count_reads(&mut cluster, &quorums, 2_000, |cluster| {
         steps_count += 1;
         let inputs = &mut cluster.brokers[2].shards[0].inputs;

@@ -230,7 +230,8 @@ impl Disk for OsDisk {
 
     fn for_writer(&self) -> OsDisk {
         let disk = OsDisk::open_root(self.root.to_path_buf(), self.writable, Arc::clone(&self.descriptors));
-        let (sync_threads, uncounted) = (Arc::clone(&self.sync_threads), self.uncounted.clone());
+        let sync_threads = Arc::clone(&self.sync_threads);
+        let uncounted = self.uncounted.clone();
         OsDisk { owner: self.owner, sync_threads, uncounted, ..disk }.allow_syncfs(self.can_sync_all)
     }
 }

@@ -17,7 +17,7 @@ const SILENT_TIMEOUTS_MAX: u64 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     own: Option<Pressure>,
-    /// What the other brokers have reported, and how many ticks ago.
+    /// The last report of each other broker, and its age in ticks.
     heard: BTreeMap<BrokerId, (Pressure, u64)>,
     /// The leader's own broker has room for only a few locks.
     few_locks: Shortage,
