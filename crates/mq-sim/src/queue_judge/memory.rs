@@ -53,7 +53,7 @@ impl QueueJudge {
         match input {
             Input::Memory(pressure) => memory.own = Some(*pressure),
             Input::Peer(PeerMessage::Pulse(pulse)) => {
-                _ = memory.heard.insert(pulse.broker, (pulse.pressure, 0))
+                memory.heard.insert(pulse.broker, (pulse.pressure, 0));
             }
             Input::PeerDown { broker } => _ = memory.heard.remove(broker),
             Input::Tick => memory.heard.retain(|_, (_, ticks)| {
