@@ -201,6 +201,19 @@ fn the_only_replica_is_repaired_without_a_recovery_of_the_cluster() {
 }
 
 #[test]
+#[ignore = "needs strace: cargo xtask ci"]
+fn a_broker_is_ready_only_when_its_socket_is_open() {
+    let dir = scratch();
+    let mut cluster = Cluster::of(dir.path(), 1);
+    let slow_binds = "strace -D -f -qq -o /dev/null -e trace=bind -e inject=bind:delay_enter=500ms";
+    cluster.hosts[0].launcher = slow_binds.split(' ').map(str::to_owned).collect();
+
+    cluster.start_all();
+
+    stdout(&mqctl(&format!("{} topic list", cluster.local_option(0))));
+}
+
+#[test]
 #[ignore = "needs root: cargo xtask ci"]
 fn health_warns_of_a_data_directory_in_memory() {
     let dir = scratch();

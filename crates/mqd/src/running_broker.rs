@@ -93,8 +93,9 @@ impl RunningBroker {
             slow_start::answer_during(Box::pin(start), &grpc_listener, &admin, &config.broker.data_dir).await;
         let (broker, exchanges) = started?;
         let start_duration = begun.elapsed();
-        admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
+        // After the socket is bound, because a script that has waited for `/readyz` may use it at once.
+        admin.started(broker.clone());
         let addresses = [vec![grpc_address], http_addresses].concat();
         let front_end =
             Box::new(Grpc { socket, held, ..grpc(config, management_listeners(config, &bound, &addresses)) });
