@@ -265,7 +265,8 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
 }
 
 /// Waits for something that comes after compaction. With a tiny key map that takes many passes, so the time begins anew
-/// while the awaited quorums advance. A quorum that is awaited for a whole period must advance itself.
+/// while the awaited quorums advance. A quorum that is awaited for a whole period must advance itself, unless its pass was
+/// queued when the period began, on a broker that has since finished another one.
 fn wait_behind_compaction(
     world: &mut World,
     time_us: u64,
@@ -276,6 +277,7 @@ fn wait_behind_compaction(
     let backlog_us = compaction_backlog(world) * world.config.retention_interval_ms * 1_000;
     for _ in 0..backlog_us.div_ceil(time_us).max(COMPACTION_WAITS) {
         let ends_before = clean_ends(world);
+        let mut queued = queued_passes(world);
         let steps_count = time_us / STEP_US;
         let mut awaited_steps = BTreeMap::<QuorumId, u64>::new();
         for _ in 0..steps_count {
@@ -291,7 +293,8 @@ fn wait_behind_compaction(
 
         let mut ends = clean_ends(world);
         ends.retain(|replica, end| *end > ends_before.get(replica).copied().unwrap_or_default());
-        let advanced = BTreeSet::from_iter(ends.into_keys().map(|(quorum, _)| quorum));
+        queued.retain(|(_, broker)| ends.keys().any(|(_, advancing)| advancing == broker));
+        let advanced = BTreeSet::from_iter(ends.into_keys().chain(queued).map(|(quorum, _)| quorum));
         let is_any_stuck =
             awaited_steps.iter().any(|(quorum, count)| *count == steps_count && !advanced.contains(quorum));
         if is_any_stuck || !awaited_steps.keys().any(|quorum| advanced.contains(quorum)) {
@@ -320,6 +323,16 @@ fn clean_ends(world: &World) -> BTreeMap<(QuorumId, BrokerIndex), Offset> {
         ends.extend(own.map(|(quorum, end)| ((*quorum, broker.index), *end)));
     }
     ends
+}
+
+/// The replicas whose pass has not begun, because a broker compacts one log at a time.
+fn queued_passes(world: &World) -> Vec<(QuorumId, BrokerIndex)> {
+    let mut queued = Vec::new();
+    for broker in &world.brokers {
+        let orders = broker.process.iter().flat_map(|process| &process.compaction).flat_map(|it| &it.waiting);
+        queued.extend(orders.map(|order| (order.quorum, broker.index)));
+    }
+    queued
 }
 
 /// Runs the simulation until the condition holds, or fails at the deadline.
