@@ -97,7 +97,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: mq}
       containers:
         - name: mqd
-          image: registry.example.com/mq:0.15.0
+          image: registry.example.com/mq:0.16.0
           env:
             - name: ID
               valueFrom:

@@ -45,7 +45,7 @@ CLIENTS = {
         [
             "npm ci --prefix ../../proto/node --ignore-scripts",
             "npm pack ../../proto/node --pack-destination node",
-            "npm install --prefix node --no-save ./node/mq-client-0.1.15.tgz",
+            "npm install --prefix node --no-save ./node/mq-client-0.1.16.tgz",
             "npm run --prefix node build",
         ],
         "node node/build/jobs.js",

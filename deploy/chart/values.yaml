@@ -1,4 +1,4 @@
-# The image, such as NAME:0.15.0. It is the only required value.
+# The image, such as NAME:0.16.0. It is the only required value.
 image: ""
 imagePullSecrets: []
 

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>mq</groupId>
   <artifactId>mq-client</artifactId>
-  <version>0.1.15</version>
+  <version>0.1.16</version>
   <description>The Java client of mq: producers, consumer groups, queues and exactly-once processing</description>
   <licenses>
     <license>

@@ -13,7 +13,7 @@
     <dependency>
       <groupId>mq</groupId>
       <artifactId>mq-client</artifactId>
-      <version>0.1.15</version>
+      <version>0.1.16</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

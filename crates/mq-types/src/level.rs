@@ -48,14 +48,16 @@ impl Level {
     pub const THIRTEENTH: Level = Level(13);
     /// Level 14.
     pub const FOURTEENTH: Level = Level(14);
-    /// The newest level.
+    /// Level 15.
     pub const FIFTEENTH: Level = Level(15);
+    /// The newest level.
+    pub const SIXTEENTH: Level = Level(16);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::FIFTEENTH.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::SIXTEENTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {
