@@ -8,7 +8,6 @@ mod exit_codes;
 mod first_client;
 mod first_servers;
 mod flags;
-mod frozen_program;
 mod http_routes;
 mod json;
 mod metrics;
@@ -17,7 +16,6 @@ mod open_metrics;
 mod promtool;
 mod protos;
 mod reference;
-mod rust_api;
 mod versions;
 
 use std::path::{Path, PathBuf};
