@@ -17,6 +17,7 @@ mod catch_up;
 mod clock;
 mod controller_driver;
 mod coordinator_driver;
+mod dead_letter_topics;
 mod effect;
 mod engine;
 mod event;

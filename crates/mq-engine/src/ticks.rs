@@ -4,6 +4,7 @@
 
 use crate::Engine;
 use crate::alarms::Alarms;
+use crate::dead_letter_topics::DeadLetterTopics;
 use crate::options::SleepLimits;
 use crate::pulses::Pulses;
 use crate::recovery::recover_partition;
@@ -37,6 +38,8 @@ pub(crate) struct Schedule {
     pub(crate) next_retention_ms: u64,
     /// Where the present pass of retention goes on.
     retention_from: Option<QuorumId>,
+    /// As of the start of that pass.
+    dead_letter_topics: DeadLetterTopics,
 }
 
 impl Schedule {
@@ -50,6 +53,7 @@ impl Schedule {
             was_fit: false,
             next_retention_ms: 0,
             retention_from: None,
+            dead_letter_topics: DeadLetterTopics::default(),
         }
     }
 
@@ -167,21 +171,27 @@ impl Engine {
 
     /// Retention looks at sleeping replicas too, which stay asleep unless it appends an entry.
     fn continue_retention(&mut self, wall_ms: Option<i64>, turn: &mut Turn) {
-        let Schedule { next_retention_ms, retention_from, .. } = &mut self.schedule;
+        let Schedule { next_retention_ms, retention_from, dead_letter_topics, .. } = &mut self.schedule;
         if retention_from.is_none() && turn.now.monotonic_ms >= *next_retention_ms {
             *next_retention_ms = turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
             *retention_from = Some(QuorumId::CONTROLLER);
+            *dead_letter_topics = DeadLetterTopics::of(&self.image);
         }
         let Some(from) = *retention_from else { return };
         let quorums = self.replicas.quorums_from(from, RETENTIONS_PER_TICK_MAX + 1);
         *retention_from = quorums.get(RETENTIONS_PER_TICK_MAX).copied();
         for quorum in quorums.into_iter().take(RETENTIONS_PER_TICK_MAX) {
-            if self.replicas.packed(quorum).is_some_and(|packed| packed.needs_no_upkeep(wall_ms, &self.image))
+            let is_spared = self.schedule.dead_letter_topics.spares(quorum, &self.image);
+            let aging_ms = if is_spared { None } else { wall_ms };
+            if self
+                .replicas
+                .packed(quorum)
+                .is_some_and(|packed| packed.needs_no_upkeep(aging_ms, &self.image))
             {
                 continue;
             }
             let replica = self.replicas.unpack(quorum).expect("it was listed just now");
-            replica.apply_retention(wall_ms);
+            replica.apply_retention(aging_ms);
             replica.tend_archive(turn);
             replica.plan_compaction(wall_ms, turn);
             if !replica.is_idle() || replica.alarm().is_due(turn.running) {

@@ -4,6 +4,7 @@ use crate::shell::{Broker, DAY_MS};
 use mq_engine::partition::Control;
 use mq_engine::{Event, Input};
 use mq_model::api::{Acks, Error, Reply, Request};
+use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_types::{Offset, QuorumId};
 
 /// A broker and a partition with this many batches of 100 records of 100 bytes. A segment holds six of them (64 KiB).
@@ -63,6 +64,34 @@ fn time_retention_empties_a_partition_whose_records_are_all_too_old() {
     broker.pass(1_100);
     let trims = broker.events.iter().filter(|event| matches!(event, Event::Trimmed { .. }));
     assert_eq!(trims.count(), 1, "the log start is not proposed twice");
+}
+
+#[test]
+fn the_built_in_retention_spares_a_dead_letter_topic_and_a_chosen_one_does_not() {
+    let mut broker = Broker::founded(1);
+    let a_week = [("retention.ms", "604800000")];
+    broker.create_topic("jobs", 1, &[]);
+    let quorums = [("dead", &[][..]), ("dead-for-a-week", &a_week), ("other", &[])]
+        .map(|(name, configs)| broker.create_topic(name, 1, configs)[0]);
+    for target in ["dead", "dead-for-a-week"] {
+        let configure = Configure {
+            topic_id: broker.image.topic("jobs").unwrap().id.0.to_vec().into(),
+            set: [("dead.letter.topic".to_owned(), target.to_owned())].into(),
+            ..Configure::default()
+        };
+        let action = Some(QueueAction::Configure(configure));
+        let change = QueueChange { name: format!("to-{target}"), action, ..QueueChange::default() };
+        broker.control(controller::Request::ChangeQueues(change)).unwrap();
+    }
+    for quorum in quorums {
+        append(&mut broker, quorum, 1);
+    }
+
+    for _ in 0..18 {
+        skip(&mut broker, DAY_MS / 2);
+        broker.pass(1_100);
+    }
+    assert_eq!(quorums.map(|quorum| broker.views[&quorum].log_start.0), [0, 100, 100]);
 }
 
 #[test]
