@@ -12,7 +12,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::groups::{Describe, GroupDescription, Request};
 use mq_broker::queues::{Condition, Delivery};
-use mq_broker::{Credit, LockOrigin, Locked, PULL_BYTES_MAX, QueueDefaults, ResolvedQueue, wall_ms};
+use mq_broker::{Credit, LockOrigin, Locked, PULL_BYTES_MAX, ResolvedQueue, wall_ms};
 use mq_port::{COPIES, FollowedPartitions, ResponsePermit};
 use mq_types::Offset;
 use mq_types::batch::Record;
@@ -100,11 +100,8 @@ async fn poll(call: &Call, request: wire::ReceiveMessageRequest) -> Answer<Recei
     };
     call.wait_for_quota(Meter::BytesOut).await?;
     refuse_classic_group(call, &topic, group).await?;
-    let opened = call
-        .broker
-        .queues()
-        .open_filtered((&topic, group), QueueDefaults::RocketMq, &filter, until - Instant::now())
-        .await;
+    let opened =
+        call.broker.queues().open_for_rocketmq((&topic, group), &filter, until - Instant::now()).await;
     let opened = opened.map_err(|error| match error {
         Error::InvalidRequest { field: "filter", .. } => Refusal::of(&error, Code::IllegalFilterExpression),
         error => error.into(),

@@ -1,4 +1,4 @@
-//! How a consumer opens its queue: creates it if it is missing, and gives it the consumer's filter.
+//! How a consumer opens its queue: creates it if it is missing, and checks or sets what the consumer needs of it.
 
 use super::QueueCalls;
 use crate::api::{Error, Isolation, invalid};
@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 /// How often a consumer asks whether it may replace a filter.
 const FILTER_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const KEY_ORDER: &str = "key.order";
 
 impl QueueCalls<'_> {
     /// The same as [`QueueCalls::find`] for a consumer, but creates the queue if it is missing.
@@ -27,22 +28,47 @@ impl QueueCalls<'_> {
         self.find_or_create(topic, group, kind, "").await
     }
 
-    /// The same as [`QueueCalls::open`] for a consumer that needs this filter, or with an empty one none. Another filter
-    /// is replaced when it is unused. `None`: that has not happened within `wait`.
+    /// The same as [`QueueCalls::open`] for a worker that needs this filter, or with an empty one none. A filter settles
+    /// records for all workers of its queue, and finally. So a worker sets it only on a queue that it creates.
+    ///
+    /// # Errors
+    /// As for [`QueueCalls::open`], the filter is not valid, or the queue has another one.
+    pub async fn open_filtered(self, topic: &str, group: &str, filter: &str) -> Result<ResolvedQueue, Error> {
+        let queue = self.find_or_create(topic, group, QueueDefaults::Native, filter).await?;
+        let present = filter_of(&queue);
+        if present == filter {
+            return Ok(queue);
+        }
+
+        let present =
+            if present.is_empty() { "no filter".to_owned() } else { format!("the filter {present:?}") };
+        let problem = format!(
+            "the queue has {present}; use another group, or change the filter for all of the queue's workers with \
+             `mqctl queue alter {topic} {group}`"
+        );
+        self.client.count_if_error(Err(invalid("filter", problem)))
+    }
+
+    /// The same as [`QueueCalls::open`] for a RocketMQ consumer. In RocketMQ, a group has the filter that its consumers
+    /// subscribe with, so another one is replaced when it is unused. `None`: that has not happened within `wait`.
     ///
     /// # Errors
     /// As for [`QueueCalls::open`], or the filter is not valid.
-    pub async fn open_filtered(
+    pub async fn open_for_rocketmq(
         self,
         (topic, group): (&str, &str),
-        kind: QueueDefaults,
         filter: &str,
         wait: Duration,
     ) -> Result<Option<ResolvedQueue>, Error> {
         let begun = Instant::now();
         loop {
-            let queue = self.find_or_create(topic, group, kind, filter).await?;
-            if queue.configs().get(QueueConfig::FILTER).map_or("", String::as_str) == filter {
+            let mut queue = self.find_or_create(topic, group, QueueDefaults::RocketMq, filter).await?;
+            if leaves_order_open(&queue) {
+                let set = [(KEY_ORDER.to_owned(), self.message_group_order().to_owned())].into();
+                queue = Box::pin(self.apply_configs(topic, group, Configure { set, ..Configure::default() }))
+                    .await?;
+            }
+            if filter_of(&queue) == filter {
                 return Ok(Some(queue));
             }
             if !Box::pin(self.replace_filter(&queue, filter)).await? {
@@ -104,11 +130,16 @@ impl QueueCalls<'_> {
             }
             QueueDefaults::ZeroMq => vec![("attempts.max", "-1"), ("backoff.ms", "0")],
             QueueDefaults::RocketMq => {
-                let has_exception = self.client.node().images.current().has(QueueConfig::ORDER_EXCEPT_AMQP);
-                let order = if has_exception { QueueConfig::EXCEPT_AMQP } else { "true" };
-                vec![("start", "earliest"), ("key.order", order), ("attempts.max", "17"), ("backoff.ms", "0")]
+                let order = self.message_group_order();
+                vec![("start", "earliest"), (KEY_ORDER, order), ("attempts.max", "17"), ("backoff.ms", "0")]
             }
         }
+    }
+
+    /// The value of `key.order` that keeps the order of RocketMQ's message groups.
+    fn message_group_order(self) -> &'static str {
+        let has_exception = self.client.node().images.current().has(QueueConfig::ORDER_EXCEPT_AMQP);
+        if has_exception { QueueConfig::EXCEPT_AMQP } else { "true" }
     }
 
     fn filter_config(self, filter: &str) -> Result<BTreeMap<String, String>, Error> {
@@ -138,4 +169,17 @@ impl QueueCalls<'_> {
             .await?;
         Ok(true)
     }
+}
+
+/// Empty: the queue has no filter.
+fn filter_of(queue: &ResolvedQueue) -> &str {
+    queue.configs().get(QueueConfig::FILTER).map_or("", String::as_str)
+}
+
+/// True if nobody has chosen whether the queue keeps the order of keys, as when an operator has created it only to set
+/// its attempts. Priorities exclude that order, and an AMQP queue follows its declaration.
+fn leaves_order_open(queue: &ResolvedQueue) -> bool {
+    !queue.configs().contains_key(KEY_ORDER)
+        && queue.config().highest_priority == 0
+        && queue.group != DeclaredQueue::GROUP
 }

@@ -1,7 +1,9 @@
 //! Filters, recalls and half messages.
 
 use crate::queues::{configure, shown};
-use crate::running::{Connected, assert_refused, partition_of, record, start, start_three, to_partition};
+use crate::running::{
+    Connected, assert_refused, partition_of, record, start, start_three, to_partition, within,
+};
 use crate::users::next;
 use mq_proto::v1::{self, Resolution};
 use tonic::{Code, Status};
@@ -29,32 +31,63 @@ async fn resolve(running: &Connected, handle: &str, resolution: Resolution) -> R
     Ok(running.producer().resolve(request).await?.into_inner().already_resolved)
 }
 
+async fn pull_with_filter(running: &Connected, filter: &str) -> Result<(), Status> {
+    let request = v1::PullRequest {
+        group: "g".into(),
+        topics: vec!["t".into()],
+        filter: Some(filter.into()),
+        max_wait_ms: Some(0),
+        ..Default::default()
+    };
+    running.queues().pull(request).await.map(drop)
+}
+
 #[tokio::test]
-async fn a_pull_creates_its_queue_with_its_filter_and_one_with_another_gets_nothing() {
+async fn a_pull_creates_its_queue_with_its_filter_and_one_with_another_is_refused() {
     let running = start().await;
     running.create("t", 1).await;
-    let pull = async |filter: &str| {
-        let (topics, filter) = (vec!["t".into()], Some(filter.into()));
-        running
-            .queues()
-            .pull(v1::PullRequest {
-                group: "g".into(),
-                topics,
-                filter,
-                max_wait_ms: Some(0),
-                ..Default::default()
-            })
-            .await
-    };
-    assert!(pull("weight >").await.unwrap_err().message().contains("at character 9"));
-    pull("weight > 50").await.unwrap();
+    assert!(pull_with_filter(&running, "weight >").await.unwrap_err().message().contains("at character 9"));
+    pull_with_filter(&running, "weight > 50").await.unwrap();
     for weight in [5, 900, 7, 70] {
         append_with(&running, "weight", weight).await;
     }
     assert_eq!(shown(&running.pull("t", 2).await), [(1, 1, false), (3, 1, false)]);
-    assert_eq!(pull("weight < 50").await.unwrap().into_inner().locked, []);
-    let described = running.describe_queue("t").await;
-    assert_eq!((described.filtered_count, described.wanted_filter()), (2, "weight < 50"));
+
+    for other in ["weight < 50", ""] {
+        let refused = pull_with_filter(&running, other).await.unwrap_err();
+        assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
+    }
+    assert_eq!(running.describe_queue("t").await.filtered_count, 2);
+
+    running.queues().configure_queue(configure("g", "filter", "weight < 50")).await.unwrap();
+    pull_with_filter(&running, "weight < 50").await.unwrap();
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn no_worker_puts_its_filter_on_the_backlog_of_other_workers() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.queues().configure_queue(configure("g", "attempts.max", "3")).await.unwrap();
+    append_with(&running, "weight", 5).await;
+
+    let filter = "weight > 50";
+    let refused = pull_with_filter(&running, filter).await.unwrap_err();
+    assert!(refused.message().contains("mqctl queue alter t g"), "{refused:?}");
+
+    let mut start = v1::WorkStart::default();
+    start.group = "g".into();
+    start.topics = vec!["t".into()];
+    start.filter = Some(filter.into());
+    let mut request = v1::WorkRequest::default();
+    request.action = Some(v1::work_request::Action::Start(start));
+    let working = async {
+        let mut responses = running.queues().work(futures::stream::iter([request])).await?.into_inner();
+        responses.message().await
+    };
+    assert_refused(&within(working).await.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
+
+    assert_eq!(shown(&running.pull("t", 1).await), [(0, 1, false)]);
     running.stop().await;
 }
 

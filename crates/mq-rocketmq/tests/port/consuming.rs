@@ -107,3 +107,23 @@ async fn a_dead_letter_waits_until_somebody_asks_and_keeps_its_fields() {
     let origin = system(&dead).dead_letter_queue.as_ref().unwrap();
     assert_eq!([system(&dead).tag(), &origin.topic, &origin.message_id], ["air", "t", "ID"]);
 }
+
+#[tokio::test]
+async fn a_message_group_keeps_its_order_in_a_queue_that_an_operator_has_created() {
+    for (config, expected_count) in
+        [(("attempts.max", "3"), 1), (("key.order", "false"), 2), (("priority.max", "9"), 2)]
+    {
+        let (server, client) = start().await;
+        let set = [(config.0.to_owned(), config.1.to_owned())].into();
+        server.local().queues().configure("t", "g", set, Vec::new()).await.unwrap();
+        for body in ["first", "second"] {
+            let in_group = SystemProperties { message_group: Some("order-7".into()), ..Default::default() };
+            client.send(body, in_group).await;
+        }
+
+        assert_eq!(client.receive(client.poll()).await.body, "first");
+        let brief = ReceiveMessageRequest { long_polling_timeout: seconds(1), ..client.poll() };
+        let poll = if expected_count == 1 { brief } else { client.poll() };
+        assert_eq!(1 + client.receive_all(poll).await.len(), expected_count, "{config:?}");
+    }
+}

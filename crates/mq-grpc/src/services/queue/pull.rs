@@ -12,7 +12,6 @@ use mq_broker::{BrokerSession, Credit, Locked, QueueDefaults, ResolvedQueue};
 use mq_port::FollowedPartitions;
 use mq_proto::v1;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The most topics that one worker names.
 const TOPICS_MAX_COUNT: usize = 100;
@@ -28,13 +27,12 @@ pub(super) fn record_count(field: &'static str, given: i32) -> Result<u64, Error
     not_negative(field, given).map(|count| if count == 0 { RECORDS_DEFAULT_COUNT } else { count })
 }
 
-/// The group's queues on these topics, created if need be, and the permits for following their partitions. Queues
-/// that have not got the filter within its time are left out.
+/// The group's queues on these topics, created if need be, and the permits for following their partitions.
 pub(super) async fn open_queues(
     call: &Call,
     group: &str,
     mut topics: Vec<String>,
-    filter: Option<(&str, Duration)>,
+    filter: Option<&str>,
 ) -> Answer<(Vec<ResolvedQueue>, FollowedPartitions)> {
     if !(1..=TOPICS_MAX_COUNT).contains(&topics.len()) {
         let problem = format!("{} are named; expected 1 to {TOPICS_MAX_COUNT}", topics.len());
@@ -44,22 +42,13 @@ pub(super) async fn open_queues(
     topics.dedup();
     let topics: Vec<_> = topics.into_iter().map(topic_name).collect::<Result<_, _>>()?;
     let (mut queues, mut followed) = (Vec::new(), FollowedPartitions::default());
-    let (calls, begun) = (call.broker.queues(), Instant::now());
+    let calls = call.broker.queues();
     for topic in topics {
         let queue = match filter {
-            None => calls.open(&topic, group, QueueDefaults::Native).await.map(Some),
-            Some((filter, wait)) => {
-                calls
-                    .open_filtered(
-                        (&topic, group),
-                        QueueDefaults::Native,
-                        filter,
-                        wait.saturating_sub(begun.elapsed()),
-                    )
-                    .await
-            }
+            None => calls.open(&topic, group, QueueDefaults::Native).await,
+            Some(filter) => calls.open_filtered(&topic, group, filter).await,
         };
-        let Some(queue) = queue.map_err(counted)? else { continue };
+        let queue = queue.map_err(counted)?;
         call.budget.follow(queue.topic.partitions.len(), &mut followed)?;
         queues.push(queue);
     }
@@ -90,9 +79,8 @@ async fn lock_and_read(
     let wait_ms = request.max_wait_ms.map_or(Ok(WAIT_DEFAULT_MS), |ms| not_negative("max_wait_ms", ms));
     let wait = Duration::from_millis(wait_ms?).min(wait_max);
     let lock_ms = not_negative("lock_ms", request.lock_ms)?;
-    let (filter, begun) = (request.filter.as_deref().map(|filter| (filter, wait)), Instant::now());
+    let filter = request.filter.as_deref();
     let (queues, _followed) = open_queues(call, &request.group, request.topics, filter).await?;
-    let wait = if filter.is_some() { wait.saturating_sub(begun.elapsed()) } else { wait };
     let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
     let calls = broker.queues().keeping_locks(call.flags.keeps_locks);
     let pulled = calls.pull(&partitions, credit, wait, lock_ms).await.map_err(counted)?;

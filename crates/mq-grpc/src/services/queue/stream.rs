@@ -161,7 +161,7 @@ impl Stream {
             options.credit = limited(credit_max, "first_limit", start.concurrency.unwrap_or(i32::MAX))?;
         }
 
-        let filter = start.filter.as_deref().map(|filter| (filter, Duration::MAX));
+        let filter = start.filter.as_deref();
         let (queues, followed) = open_queues(&call, &start.group, start.topics, filter).await?;
         let mut started = v1::WorkStarted::default();
         started.queue_lock_ms =
