@@ -15,6 +15,7 @@ use mq_notation::json_record::Line;
 use mq_proto::v1;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_types::ErrorReason;
+use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use prost::Message;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ const BATCH_ELEMENTS_MAX: usize = 100_000;
 const PART_BYTES: usize = 768 << 10;
 /// What a record takes in a stored batch beyond its message, at most.
 const RECORD_OVERHEAD_BYTES: usize = 16;
+/// The request headers that are stored without being named. If one were dropped, a reminder would be delivered at once.
+const QUEUE_HEADERS: [&str; 3] = [DELIVER_AT_HEADER, TTL_HEADER, PRIORITY_HEADER];
 
 /// What has become of a record.
 #[derive(Clone, Copy, Serialize)]
@@ -64,8 +67,13 @@ pub(crate) async fn record(
 }
 
 fn kept_headers(request: &Request, query: &Query) -> Result<Vec<v1::Header>, Refusal> {
+    let mut keys = query.list::<String>("headers")?;
+    // Queues know their headers only in lower case.
+    keys.retain(|key| !QUEUE_HEADERS.iter().any(|name| name.eq_ignore_ascii_case(key)));
+    keys.extend(queue_headers(request).map(str::to_owned));
+
     let mut kept = Vec::<v1::Header>::new();
-    for key in query.list::<String>("headers")? {
+    for key in keys {
         let refusal = |problem| Refusal::invalid("headers", format!("{key:?} {problem}"));
         let name = HeaderName::try_from(&key).map_err(|_| refusal("is not a valid header name"))?;
         if [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE].contains(&name) {
@@ -81,10 +89,20 @@ fn kept_headers(request: &Request, query: &Query) -> Result<Vec<v1::Header>, Ref
     Ok(kept)
 }
 
+fn queue_headers(request: &Request) -> impl Iterator<Item = &'static str> {
+    QUEUE_HEADERS.into_iter().filter(|name| request.headers().contains_key(*name))
+}
+
 /// Nothing is appended unless all lines can be read. The first failure ends the batch, so no line overtakes a failed one.
 pub(crate) async fn batch(services: &Services, request: Request, topic: String) -> Result<Response, Refusal> {
     let query = Query::of(&request, &["partition", "atomic"])?;
     let partition = query.number("partition", 0..=i32::MAX)?;
+    if let Some(name) = queue_headers(&request).next() {
+        return Err(Refusal::invalid(
+            name,
+            "a batch does not take this header; put it in the `headers` of each line",
+        ));
+    }
     let keyed = Keyed::of(services, &request, query.get("atomic")?.unwrap_or(false))?;
     services.wait_to_produce().await;
     let (body, _permit) = body::read(services, request).await?;

@@ -31,9 +31,9 @@ struct Delivery<'a> {
 #[serde(default, deny_unknown_fields)]
 struct Acks {
     accept: Vec<String>,
-    release: Vec<String>,
+    release: Option<Vec<String>>,
     reject: Vec<String>,
-    renew: Vec<String>,
+    renew: Option<Vec<String>>,
     r#return: Vec<String>,
     delay_ms: Option<i32>,
     lock_ms: Option<i32>,
@@ -125,11 +125,18 @@ fn parse(topic: &str, body: &[u8]) -> Result<Vec<v1::Ack>, Refusal> {
     let json = body::checked_json(body)?;
     let given: Acks = serde_json::from_slice(json)
         .map_err(|error| Refusal::invalid("body", format!("{ACK_EXAMPLE}: {error}")))?;
+    if given.delay_ms.is_some() && given.release.is_none() {
+        return Err(Refusal::invalid("delay_ms", "it applies only to `release`; `renew` takes lock_ms"));
+    }
+    if given.lock_ms.is_some() && given.renew.is_none() {
+        return Err(Refusal::invalid("lock_ms", "it applies only to `renew`; `release` takes delay_ms"));
+    }
+
     let actions = [
         (AckAction::Accept, given.accept, None, String::new()),
-        (AckAction::Release, given.release, given.delay_ms, String::new()),
+        (AckAction::Release, given.release.unwrap_or_default(), given.delay_ms, String::new()),
         (AckAction::Reject, given.reject, None, given.reason),
-        (AckAction::Renew, given.renew, given.lock_ms, String::new()),
+        (AckAction::Renew, given.renew.unwrap_or_default(), given.lock_ms, String::new()),
         (AckAction::Return, given.r#return, None, String::new()),
     ];
     let mut acks = Vec::new();

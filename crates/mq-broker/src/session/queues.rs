@@ -3,7 +3,7 @@
 //! A consumer must be allowed to read the topic and the group. `amqp_rules` has what differs for AMQP's queues.
 
 use super::BrokerSession;
-use crate::api::{Error, Isolation};
+use crate::api::{Error, Isolation, invalid};
 use crate::audit::{audited, records_change};
 use crate::clients::quotas::ReadCharge;
 use crate::queueing::{
@@ -70,7 +70,7 @@ impl QueueCalls<'_> {
     /// Sets and unsets configs of a queue, which is created if it is missing.
     ///
     /// # Errors
-    /// As for [`QueueCalls::open`], or a config is not valid.
+    /// As for [`QueueCalls::open`], a config is not valid, or the queue exists with another `start`.
     pub async fn configure(
         self,
         topic: &str,
@@ -78,6 +78,10 @@ impl QueueCalls<'_> {
         set: BTreeMap<String, String>,
         unset: Vec<String>,
     ) -> Result<ResolvedQueue, Error> {
+        self.authorize_operator((AlterConfigs, topic), (Alter, group))?;
+        if let Ok(queue) = self.client.topic(topic).and_then(|topic| ResolvedQueue::of(&topic, group)) {
+            self.client.count_if_error(check_start(&queue, &set))?;
+        }
         self.alter_queue(topic, group, Configure { set, unset, ..Configure::default() }).await
     }
 
@@ -427,4 +431,17 @@ impl QueueCalls<'_> {
         };
         self.change_queues(&queue.group, QueueAction::Configure(configure)).await
     }
+}
+
+/// Refuses another `start` for a queue that has started. It would neither skip the backlog nor deliver earlier records.
+fn check_start(queue: &ResolvedQueue, set: &BTreeMap<String, String>) -> Result<(), Error> {
+    let (topic, group) = (&queue.topic.name, &queue.group);
+    let advice = match (set.get("start").map(String::as_str), queue.config().starts_at_latest) {
+        (Some("latest"), false) => format!("to skip its backlog, run `mqctl queue purge {topic} {group}`"),
+        (Some("earliest"), true) => {
+            format!("to receive all records of the topic, first run `mqctl queue delete {topic} {group}`")
+        }
+        _ => return Ok(()),
+    };
+    Err(invalid("set", format!("start applies only to a new queue, and this one has started; {advice}")))
 }

@@ -39,9 +39,8 @@ pub fn header_key(headers: &HeaderMap) -> Result<String, Error> {
 
 /// Whether a Produce request can be carried out as ProduceOnce. `producer` and `expected_next_offset` already prevent
 /// duplicates, and a keyed call builds its own batches and follows their leaders.
-pub(super) fn can_use_key(call: &Call, request: &v1::ProduceRequest, key: &str) -> bool {
-    (1..=KeyedProduce::KEY_BYTES_MAX).contains(&key.len())
-        && request.producer.is_none()
+pub(super) fn can_use_key(call: &Call, request: &v1::ProduceRequest) -> bool {
+    request.producer.is_none()
         && request.expected_next_offset.is_none()
         && request.kafka_batch.is_empty()
         && request.leader_id == 0

@@ -50,10 +50,9 @@ async fn produce(
     header_key: Result<String, Error>,
 ) -> Answer<tonic::Response<v1::ProduceResponse>> {
     // Gateways add the header to every request, so a request that cannot use it is not refused.
-    if let Ok(key) = header_key
-        && can_use_key(call, &request, &key)
-    {
-        return Box::pin(produce_with_key(call, request, time_left, key)).await;
+    let has_header = !header_key.as_ref().is_ok_and(String::is_empty);
+    if has_header && can_use_key(call, &request) {
+        return Box::pin(produce_with_key(call, request, time_left, header_key?)).await;
     }
 
     match submit(call, request, WhenFull::Refuse, time_left).await?.outcome().await {

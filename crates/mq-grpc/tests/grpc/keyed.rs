@@ -355,3 +355,24 @@ async fn a_key_in_the_header_counts_or_is_refused() {
     assert_eq!(reason(&other_key.unwrap_err()), "INVALID_REQUEST");
     assert_eq!(running.stored("t").await, ["a"]);
 }
+
+#[tokio::test]
+async fn produce_refuses_an_invalid_key_unless_something_else_prevents_duplicates() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let produce = async |keys: &[&str], expected_next_offset| {
+        let plain = crate::running::to_partition("t", 0, &["a"]);
+        let mut request = tonic::Request::new(v1::ProduceRequest { expected_next_offset, ..plain });
+        for key in keys {
+            request.metadata_mut().append("idempotency-key", key.parse().unwrap());
+        }
+        running.producer().produce(request).await
+    };
+
+    let too_long = "k".repeat(256);
+    for (offset, keys) in (0..).zip([&[too_long.as_str()][..], &["one", "two"], &[""]]) {
+        assert_eq!(reason(&produce(keys, None).await.unwrap_err()), "INVALID_REQUEST", "{keys:?}");
+        produce(keys, Some(offset)).await.unwrap();
+    }
+    assert_eq!(running.stored("t").await.len(), 3);
+}

@@ -290,3 +290,39 @@ async fn a_pull_that_waits_gets_records_in_spite_of_the_limits() {
     }
     running.stop().await;
 }
+
+#[tokio::test]
+async fn the_start_of_a_queue_that_has_started_cannot_be_changed() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["old"]).await;
+
+    for (group, first, other, advice) in
+        [("g", "earliest", "latest", "mqctl queue purge"), ("h", "latest", "earliest", "mqctl queue delete")]
+    {
+        // Applications repeat their declarations each time that they start.
+        for _ in 0..2 {
+            running.queues().configure_queue(configure(group, "start", first)).await.unwrap();
+        }
+        let refused = running.queues().configure_queue(configure(group, "start", other)).await.unwrap_err();
+        assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
+        assert!(refused.message().contains(advice), "{refused:?}");
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn an_ack_with_a_delay_that_its_action_cannot_honour_is_refused() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["job"]).await;
+    let held = running.pull("t", 1).await;
+
+    for action in [AckAction::Return, AckAction::Accept, AckAction::Reject] {
+        let acks = vec![v1::Ack { delay_ms: Some(60_000), ..ack(action, &held) }];
+        let refused = running.queues().acknowledge(v1::AcknowledgeRequest { group: "g".into(), acks }).await;
+        assert_refused(&refused.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
+    }
+    assert_eq!(running.counts("t").await, [0, 1, 0, 0]);
+    running.stop().await;
+}

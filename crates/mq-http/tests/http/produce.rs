@@ -173,3 +173,21 @@ async fn an_atomic_batch_with_a_line_that_fails_stores_nothing() {
     assert_eq!(server.read("").await.text, "");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn the_headers_for_queues_are_stored_with_a_record_and_refused_with_a_batch() {
+    let server = start().await;
+    let headers = [("mq-deliver-at", "4102444800000"), ("mq-ttl-ms", "60000"), ("mq-priority", "3")];
+    for query in ["", "&headers=MQ-Deliver-At"] {
+        server.send(&format!("POST /v1/topics/t/records?partition=0{query}"), &headers, "x").await.ok();
+    }
+    for header in headers {
+        let batch = lines([json!({"value": "y"})]);
+        server.send(&format!("POST {BATCH}"), &[header], batch).await.refused(400, header.0);
+    }
+
+    let expected = json!(headers.map(|(key, value)| json!({"key": key, "value": value})));
+    let stored = server.read("").await.lines();
+    assert_eq!(Vec::from_iter(stored.iter().map(|record| &record["headers"])), [&expected; 2]);
+    server.stop().await;
+}

@@ -48,3 +48,19 @@ async fn the_header_that_keeps_locks_is_read_on_both_routes() {
     }
     server.stop().await;
 }
+
+#[tokio::test]
+async fn an_option_of_an_ack_is_refused_without_its_action() {
+    let server = start().await;
+    server.append(0, "job").await;
+    let pulled = server.post("/v1/queues/t/g/pull?wait_ms=50000&lock_ms=99000", "").await.ok();
+    let held = json!([pulled["records"][0]["lock_token"]]);
+    let ack = async |body: serde_json::Value| server.post("/v1/queues/t/g/ack", body.to_string()).await;
+
+    ack(json!({"renew": held, "delay_ms": 600_000})).await.refused(400, "delay_ms");
+    ack(json!({"return": held, "delay_ms": 600_000})).await.refused(400, "delay_ms");
+    ack(json!({"release": held, "lock_ms": 600_000})).await.refused(400, "lock_ms");
+    // A script may send the same fields each time.
+    ack(json!({"accept": held, "release": [], "delay_ms": 600_000})).await.ok();
+    server.stop().await;
+}

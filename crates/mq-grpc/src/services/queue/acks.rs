@@ -59,10 +59,16 @@ impl Acks {
 
 /// The action of an ack, and its tokens.
 fn check(ack: &v1::Ack) -> Result<(Ack, Vec<(LockOrigin, Token)>), Error> {
+    let verdict = verdict(ack.action)?;
+    if ack.delay_ms() > 0 && !matches!(verdict, Verdict::Release | Verdict::Renew) {
+        let problem = "only RELEASE and RENEW take it; to have a record delivered later, use RELEASE";
+        return Err(invalid("delay_ms", problem));
+    }
+
     let action = Ack {
         delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
         reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
-        ..Ack::new(verdict(ack.action)?, Vec::new())
+        ..Ack::new(verdict, Vec::new())
     };
     let tokens = ack.lock_tokens.iter().map(|bytes| LockOrigin::decode(bytes));
     Ok((action, tokens.collect::<Result<_, _>>()?))
