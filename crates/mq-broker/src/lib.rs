@@ -28,6 +28,7 @@ pub mod search;
 mod session;
 mod shutdown;
 mod start;
+mod tenure;
 mod weak_list;
 
 pub use broker::{Broker, Settings};

@@ -11,5 +11,6 @@ pub mod half;
 pub mod holder;
 mod pace;
 pub mod publisher;
+pub mod tenure;
 #[cfg(test)]
 mod tests;

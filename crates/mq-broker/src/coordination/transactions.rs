@@ -5,6 +5,7 @@
 
 use crate::api::Error;
 use crate::coordination::coordinators::Coordinators;
+use crate::tenure::{Tenure, tenure_of};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -87,17 +88,17 @@ impl Transactions {
         loop {
             sleep(OVERDUE_INTERVAL).await;
             let image = self.node.images.current();
-            let led = image
-                .coordinators()
-                .filter(|quorum| self.node.views.view(*quorum).is_some_and(|view| view.serving));
-            join_all(led.map(|quorum| self.end_overdue_of(&caller, quorum))).await;
+            let led =
+                image.coordinators().filter_map(|quorum| Some((quorum, tenure_of(&self.node, quorum)?)));
+            join_all(led.map(|(quorum, tenure)| self.end_overdue_of(&caller, quorum, tenure))).await;
         }
     }
 
-    async fn end_overdue_of(&self, caller: &Caller, quorum: QuorumId) {
+    async fn end_overdue_of(&self, caller: &Caller, quorum: QuorumId, tenure: Tenure) {
         let (here, mut after) = (caller.without_waiting(), String::new());
         while let Ok(Reply::Endings(page)) =
             self.coordinators.call_coordinator(&here, quorum, Action::Overdue(()).on(&after)).await
+            && tenure.lasts(tenure_of(&self.node, quorum))
             && let Some(last) = page.endings.last()
         {
             after.clone_from(&last.id);

@@ -6,6 +6,7 @@ use super::maintenance::{Maintenance, find_queue};
 use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};
 use crate::amqp::{DeadLetter, DeadLetterExchange, ExchangeCalls, Names, without_unchecked_user_id};
 use crate::api::Error;
+use crate::tenure::Tenure;
 use mq_auth::{Permission, Session};
 use mq_model::config::QueueConfig;
 use mq_model::image::{DeclaredQueue, Image, QueueInfo, Topic};
@@ -67,6 +68,7 @@ impl Maintenance {
     pub(super) async fn pass_dead_letters_on(
         &self,
         of: &QueuePartition,
+        tenure: Tenure,
         state: &mut DeadLetters,
     ) -> Result<(), Error> {
         let quorum = of.resolved().quorum;
@@ -83,7 +85,7 @@ impl Maintenance {
                 return Ok(());
             };
             let _step = self.steps.acquire().await;
-            let dead = self.read_selected(of, Selection::Dead, from).await?;
+            let dead = self.read_selected(of, tenure, Selection::Dead, from).await?;
             if dead.is_empty() {
                 return Ok(());
             }

@@ -1,8 +1,11 @@
 //! The maintenance of the queues that this broker leads: passes dead letters and committed half messages on,
 //! appends records again that pin the log, and deletes queues that are abandoned. The engine's summaries of the queues (`mq_node::LedQueues`) say what is due.
+//!
+//! Each of these ends with the leadership in which it has begun: see [`Maintenance::read_selected`].
 
 use super::{Oversize, QueuePartition, Queues, ResolvedQueue, publish};
 use crate::api::Error;
+use crate::tenure::{Tenure, tenure_of};
 use mq_auth::Session;
 use mq_model::image::Image;
 use mq_model::queues::{Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary};
@@ -90,32 +93,32 @@ impl Maintenance {
     ) -> Result<(), Error> {
         let image = self.queues.node.images.current();
         let found = find_queue(&image, quorum, summary.queue).filter(|_| image.catalog.hand_over.is_none());
-        let Some(of) = found else { return Ok(()) };
+        let Some((of, tenure)) = found.zip(tenure_of(&self.queues.node, quorum)) else { return Ok(()) };
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
-            true => self.pass_dead_letters_on(&of, state).await,
-            false if summary.committed_count > 0 => self.copy_committed(&of).await,
+            true => self.pass_dead_letters_on(&of, tenure, state).await,
+            false if summary.committed_count > 0 => self.copy_committed(&of, tenure).await,
             false => Ok(()),
         };
         let mut from = summary.is_pinning.then_some(Offset(0));
         while let Some(first) = from {
             let _step = self.steps.acquire().await;
-            let records = self.read_selected(&of, Selection::Pinning, first).await?;
+            let records = self.read_selected(&of, tenure, Selection::Pinning, first).await?;
             from = records.last().map(|(item, _)| Offset(item.offset + 1));
             self.append_again(&of, records).await?;
         }
-        if summary.is_abandoned {
+        if summary.is_abandoned && self.still_leads(&of, tenure) {
             self.delete_if_abandoned(&of.queue, passes_on).await?;
         }
         outcome
     }
 
     /// Tries each committed record of a companion once. The rights and the quota of its producer have counted when it was prepared.
-    async fn copy_committed(&self, of: &QueuePartition) -> Result<(), Error> {
+    async fn copy_committed(&self, of: &QueuePartition, tenure: Tenure) -> Result<(), Error> {
         let (queues, mut from) = (&self.queues, Offset(0));
         loop {
             let _step = self.steps.acquire().await;
-            let committed = self.read_selected(of, Selection::Committed, from).await?;
+            let committed = self.read_selected(of, tenure, Selection::Committed, from).await?;
             let image = queues.node.images.current();
             let Some(((last, _), topic)) = committed.last().zip(image.accompanied_by(&of.queue.topic)) else {
                 return Ok(());
@@ -155,10 +158,18 @@ impl Maintenance {
         self.queues.delete_abandoned(&self.caller, "", queue).await
     }
 
+    fn still_leads(&self, of: &QueuePartition, tenure: Tenure) -> bool {
+        tenure.lasts(tenure_of(&self.queues.node, of.resolved().quorum))
+    }
+
     /// Reads about [`STEP_BYTES`] of the selected records from this offset on. Some offsets have no record.
+    ///
+    /// Once the tenure has ended there are none, which ends every loop of steps. The check follows the read, since a peek
+    /// that waits during a transfer is answered by the successor, which passes the same records on.
     pub(super) async fn read_selected(
         &self,
         of: &QueuePartition,
+        tenure: Tenure,
         selection: Selection,
         from: Offset,
     ) -> Result<Vec<(Item, Option<Record>)>, Error> {
@@ -179,7 +190,7 @@ impl Maintenance {
                 break;
             }
         }
-        Ok(records)
+        Ok(if self.still_leads(of, tenure) { records } else { Vec::new() })
     }
 
     pub(super) async fn settle(&self, of: &QueuePartition, offsets: Vec<Offset>) -> Result<(), Error> {

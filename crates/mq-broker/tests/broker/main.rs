@@ -9,6 +9,7 @@ mod data_dir;
 mod forward;
 mod groups;
 mod health;
+mod leader_tasks;
 mod limits;
 mod lost_majority;
 mod memory;

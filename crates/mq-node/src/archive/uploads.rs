@@ -28,6 +28,10 @@ pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
     let Upload { quorum, name, size_bytes_max, .. } = &*order;
     let _turn = if order.is_background { stores.background_uploads.acquire().await.ok() } else { None };
     let mut room = stores.upload_room.acquire(room_bytes(*size_bytes_max)).await;
+    // A leader that was deposed while its upload waited no longer expects a result, and its successor uploads these records.
+    if local.replicas.views.with_view(*quorum, |view| view.term.0 > name.term) == Some(true) {
+        return;
+    }
     let outcome = copy(&local, Upload::clone(&order), &mut room).await.map_err(|error| error.to_string());
     match &outcome {
         Ok(object) => _ = stores.uploaded_bytes.inc_by(object.size_bytes),

@@ -20,6 +20,7 @@ use mq_queues::client::dead_letters::DeadLetters;
 use mq_queues::client::publisher::{
     APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, PartialFailure, Step,
 };
+use mq_queues::client::tenure::Tenure;
 use mq_types::batch::{NewRecord, Record};
 use mq_types::{Offset, QuorumId, Term, TopicId};
 use std::cell::OnceCell;
@@ -84,6 +85,8 @@ struct Host {
     receipts: Vec<Receipt>,
     dead_letters: DeadLetters,
     pass: Pass,
+    /// The tenure in which the pass has begun.
+    tenure: Option<Tenure>,
 }
 
 #[derive(Default)]
@@ -275,14 +278,23 @@ impl Publishers {
                 }
             }
         }
-        let leads = process.views.get(&self.partitions[SOURCE].quorum).is_some_and(|view| view.serving);
+        let view = process.views.get(&self.partitions[SOURCE].quorum);
+        let tenure = view.and_then(|view| Tenure::of(view.term, view.serving));
+        let (id, led_in) =
+            ((host, self.hosts[host].incarnation), view.filter(|it| it.serving).map(|it| it.term));
         self.hosts[host].pass = match std::mem::take(&mut self.hosts[host].pass) {
-            Pass::Start if leads => {
+            Pass::Start if tenure.is_some() => {
+                self.judge.began_pass(id, led_in);
+                self.hosts[host].tenure = tenure;
                 self.hosts[host].dead_letters.begin_pass();
                 self.read_next(host)
             }
             Pass::Time { until_us } if until_us <= now_us => Pass::Start,
-            Pass::Read(items) => self.copy_letters(host, items, brokers, now_us),
+            Pass::Read(items) if self.hosts[host].tenure.is_some_and(|it| it.lasts(tenure)) => {
+                self.judge.began_step(id, led_in);
+                self.copy_letters(host, items, brokers, now_us)
+            }
+            Pass::Read(_) => Pass::Start,
             Pass::Copies(letters) => self.settle_if_answered(host, letters, now_us),
             waiting => waiting,
         };

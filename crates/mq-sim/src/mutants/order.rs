@@ -49,7 +49,8 @@ const HINTS: &[(Hint, &[&str])] = &[
     ),
     (Hint::Feature(Feature::KeyedCalls), &["/keys", "/attempt"]),
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
-    (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters"]),
+    (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters", "/client/tenure"]),
+    (Hint::Feature(Feature::Moves), &["/client/tenure"]),
     (Hint::Feature(Feature::Compaction), &["compact", "tombstone", "records_removed"]),
     (
         Hint::Feature(Feature::Tiers),

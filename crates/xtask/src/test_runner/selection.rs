@@ -47,6 +47,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-amqp/amqp/prefetch::a_prefetch_of_zero",
     "mq-broker/broker/copies::",
     "mq-broker/broker/groups::held_heartbeats_take_no_permits",
+    "mq-broker/broker/leader_tasks::",
     "mq-broker/broker/rebalance::",
     "mq-broker/broker/safe_recovery::copies_from_different",
     "mq-broker/broker/shards::",

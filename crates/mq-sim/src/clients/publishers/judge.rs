@@ -7,13 +7,14 @@
 //! | P3 | A refused record is not stored, unless its outcome was called unknown. |
 //! | P4 | A dead letter is settled only after its copies are confirmed. Where a full target may go without, that is counted. |
 //! | P5 | While a dead letter stays, a process sends no second copy to a target that has confirmed one. |
+//! | P6 | A pass begins no step after its leadership has ended. So a new leader repeats at most the step under way. |
 
 use super::Route;
 use crate::event_queue::{BrokerIndex, Incarnation};
 use mq_model::api::Error;
 use mq_model::queues::Item;
 use mq_queues::client::dead_letters::Settlement;
-use mq_types::{ErrorReason, Offset};
+use mq_types::{ErrorReason, Offset, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of a published record in its run.
@@ -39,6 +40,8 @@ pub(super) struct Judge {
     records: Vec<Published>,
     /// The latest copy that a process has published of a dead letter, by the letter's offset and the target.
     copies: BTreeMap<(ProcessId, u64, usize), Serial>,
+    /// The term in which each process has begun its latest pass.
+    passes: BTreeMap<ProcessId, Term>,
     pub(super) violation: Option<String>,
 }
 
@@ -60,6 +63,20 @@ impl Judge {
             self.violation.get_or_insert(format!("P5: a second copy follows {earlier:?}"));
         }
         serial
+    }
+
+    /// `led_in`: the term in which the process leads the source of the dead letters, if it does.
+    pub(super) fn began_pass(&mut self, process: ProcessId, led_in: Option<Term>) {
+        self.passes.insert(process, led_in.expect("only a leader begins a pass"));
+    }
+
+    pub(super) fn began_step(&mut self, process: ProcessId, led_in: Option<Term>) {
+        let began_in = self.passes[&process];
+        if led_in != Some(began_in) {
+            self.violation.get_or_insert(format!(
+                "P6: process {process:?} copies dead letters, although its leadership of {began_in:?} has ended"
+            ));
+        }
     }
 
     pub(super) fn answered(&mut self, serial: Serial, answer: Result<(), Error>) {
