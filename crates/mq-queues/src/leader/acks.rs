@@ -24,7 +24,7 @@ use std::ops::Range;
 /// [`Delivery::returns_count`]. An older replica would not count.
 const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
 
-/// How many characters of the reason for a rejection are kept.
+/// How many characters of the reason for a rejection or a release are kept.
 const REASON_CHARS_MAX: usize = 200;
 /// When a client should try again to cancel a record while the backlog is full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
@@ -101,7 +101,7 @@ impl Queue {
                 self.hold(offset, Hold::Locked(Lock { expires_ms, is_excused: false, ..lock }), context);
             }
             (Verdict::Renew, None) => return false,
-            (Verdict::Release, Some(_)) if !ack.is_implied => self.release(token, ack.delay_ms, context),
+            (Verdict::Release, Some(_)) if !ack.is_implied => self.release(token, ack, reason, context),
             (Verdict::Release, Some(lock)) if token.term == context.term.0 => {
                 self.fail_unanswered(lock, ack.delay_ms, context);
             }
@@ -184,7 +184,9 @@ impl Queue {
     }
 
     /// Ends a delivery that the consumer has declared failed.
-    fn release(&mut self, token: Token, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
+    fn release(&mut self, token: Token, ack: &Ack, reason: &str, context: &mut TurnContext<'_>) {
+        let delay_ms = ack.delay_ms;
+
         // An ack may be sent again after a leader change. Further attempts all have the same number, so the token does not
         // tell whether the earlier leader has counted this release already.
         let status = context.backlog(self.id).status(Offset(token.offset));
@@ -193,7 +195,7 @@ impl Queue {
             let deferral = Deferral { counts_return: true, ..self.deferral(token, delay_ms, context) };
             return self.change(Offset(token.offset), Change::Defer(deferral), context);
         }
-        self.fail(token, Failure::Own, delay_ms, context);
+        self.fail(token, Failure::Own, delay_ms, reason, context);
     }
 
     /// Ends a delivery that has got no verdict, perhaps because of another record.
@@ -223,11 +225,18 @@ impl Queue {
             || self.delivers_check_backs
             || !context.image.has(OWN_FAILURES);
         let failure = if is_own { Failure::Own } else { Failure::Shared { is_behind } };
-        self.fail(lock.token, failure, delay_ms, context);
+        self.fail(lock.token, failure, delay_ms, "", context);
     }
 
-    /// Counts the delivery of a locked record as failed.
-    fn fail(&mut self, token: Token, failure: Failure, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
+    /// Counts the delivery of a locked record as failed. `reason` is kept if the record becomes a dead letter.
+    fn fail(
+        &mut self,
+        token: Token,
+        failure: Failure,
+        delay_ms: Option<u32>,
+        reason: &str,
+        context: &mut TurnContext<'_>,
+    ) {
         let offset = Offset(token.offset);
         let status = context.backlog(self.id).status(offset).expect("a locked record is not settled");
         let is_last = is_last_attempt(status.attempts, self.config.attempts_max);
@@ -235,7 +244,7 @@ impl Queue {
             self.isolation = Isolation::default();
         }
         let Some(failures) = count_failure(status, failure, self.config.attempts_max) else {
-            return self.dead_letter(offset, Cause::Exhausted, "", context);
+            return self.dead_letter(offset, Cause::Exhausted, reason, context);
         };
 
         let has_shared = status.failures.is_some() || failures.shared_count > 0;
