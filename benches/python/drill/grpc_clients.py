@@ -33,3 +33,4 @@ def consume(proxy: Endpoints, notes: Notebook) -> None:
 def work(proxy: Endpoints, notes: Notebook) -> None:
     for job in Client(proxy.grpc).work(notes.client, TASKS):
         notes.add("processed", TASKS, job.record.value.decode())
+        job.accept()

@@ -154,7 +154,7 @@ class AsyncClient:
         prefetch: int | None = None,
         lock: float | None = None,
         hold_max: float | None = None,
-        auto_accept: bool = True,
+        auto_accept: bool | None = None,
     ) -> AsyncWorker:
         return AsyncWorker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 

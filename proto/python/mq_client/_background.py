@@ -25,6 +25,7 @@ from typing import Any, TypeVar, cast
 
 from ._brokers import Brokers
 from ._deliveries import FailedSends
+from ._exit_status import fail_if_records_were_dropped
 
 T = TypeVar("T")
 #: Each step runs under the lock, and yields the `time.monotonic()` until which to wait for a change. A wait may end early.
@@ -228,6 +229,8 @@ def _disown_all() -> None:
         background._is_inherited = True
 
 
+# These run in reverse order.
+atexit.register(fail_if_records_were_dropped)
 atexit.register(close_all)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_disown_all)

@@ -184,14 +184,16 @@ class Client:
         prefetch: int | None = None,
         lock: float | None = None,
         hold_max: float | None = None,
-        auto_accept: bool = True,
+        auto_accept: bool | None = None,
     ) -> Worker:
         """The jobs of a queue, each for one worker. If this one dies or is closed, its unsettled jobs go to the others.
 
-        With `auto_accept`, asking for more jobs accepts the previous ones. The worker holds up to `prefetch` jobs; by default,
-        the broker adapts that to its speed. An attempt fails after `hold_max` seconds; by default, after the queue's lock.ms
-        if that is set. In a plain loop, `lock` means the same. In `run` or without `auto_accept`, it is how long the process
-        may be frozen.
+        By default, `run` accepts a job when its handler returns, and a loop must settle its jobs before it asks for more. With
+        `auto_accept=True`, asking for more accepts them. With False, the program settles every job, at any time.
+
+        The worker holds up to `prefetch` jobs; by default, the broker adapts that to its speed. An attempt fails after
+        `hold_max` seconds; by default, after the queue's lock.ms if that is set. In a plain loop, `lock` means the same. In
+        `run` or with `auto_accept=False`, it is how long the process may be frozen.
         """
         return Worker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 

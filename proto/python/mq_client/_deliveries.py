@@ -82,11 +82,16 @@ class FailedSends:
         self.error = error
         #: Set when `flush` has raised this error, or an earlier one that stands for it.
         self.is_reported = False
+        #: Set when the input of these records is delivered again because of this error.
+        self.is_redone = False
         #: The time and the future of each `send`.
         self._sends = sends
 
     def is_unobserved(self, sent_by: float = math.inf) -> bool:
         return not self.is_reported and any(sent_at <= sent_by and not future._is_used for sent_at, future in self._sends)
+
+    def is_dropped(self) -> bool:
+        return not self.is_redone and self.is_unobserved()
 
 
 class UnobservedFailures:
@@ -105,10 +110,16 @@ class UnobservedFailures:
             self._prune()
         self._failures.append(failed)
 
-    def first_error(self, sent_by: float) -> Exception | None:
-        """The error of a record that was sent until this time, if the program has not seen it."""
+    def claim_error(self, sent_by: float) -> Exception | None:
+        """The error of a record that was sent until this time, if the program has not seen it.
+
+        The caller must then leave the input unfinished.
+        """
         self._prune()
-        return next((failed.error for failed in self._failures if failed.is_unobserved(sent_by)), None)
+        claimed = [failed for failed in self._failures if failed.is_unobserved(sent_by)]
+        for failed in claimed:
+            failed.is_redone = True
+        return claimed[0].error if claimed else None
 
     def _prune(self) -> None:
         self._failures = [failed for failed in self._failures if failed.is_unobserved()]

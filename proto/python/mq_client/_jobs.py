@@ -92,9 +92,11 @@ class Jobs(Session[Job]):
         prefetch: int | None,
         lock: float | None,
         hold_max: float | None,
-        auto_accept: bool,
+        auto_accept: bool | None,
     ) -> None:
-        super().__init__(owner, auto_accept)
+        super().__init__(owner, is_automatic=auto_accept is None or auto_accept)
+        #: Whether `finish` may accept jobs. If not, a plain loop must have settled them itself.
+        self._accepts_unsettled = bool(auto_accept)
         if hold_max == 0:
             raise ValueError("hold_max is 0; expected a positive number of seconds, or None for the default")
         if prefetch == 0:
@@ -105,7 +107,7 @@ class Jobs(Session[Job]):
         #: 0: the broker chooses.
         self._prefetch = 0 if prefetch is None else positive("prefetch", prefetch)
         #: How many jobs the program works on at once, and what the broker was last told. 0 until the first read.
-        self._concurrency = 0 if auto_accept else self._prefetch
+        self._concurrency = 0 if self.is_automatic else self._prefetch
         self._sent_concurrency = 0
         self._hold_max_ms = None if hold_max is None else milliseconds("hold_max", hold_max)
         self._lock_ms = None if lock is None else milliseconds("lock", lock)
@@ -115,7 +117,7 @@ class Jobs(Session[Job]):
         #: Each token of `_decided` is in one of these two. The second has the correlation ids.
         self._unsent: list[bytes] = []
         self._sent: deque[tuple[int, list[bytes]]] = deque()
-        self._waits_for_sends = auto_accept
+        self._waits_for_sends = self.is_automatic
         #: When the last decision was made, and how many of `_unsent` wait for the records that were sent until a time.
         self._decided_at = 0.0
         self._held_acks: tuple[int, float] | None = None
@@ -128,7 +130,7 @@ class Jobs(Session[Job]):
         self._has_stopped = False
         self._has_sent_close = False
         self._has_warned_of_late_accept = False
-        self._warns_of_stall = not auto_accept
+        self._warns_of_stall = not self.is_automatic
         #: The first acknowledgement that has failed since the last `commit`.
         self._refusal: Error | None = None
 
@@ -174,12 +176,19 @@ class Jobs(Session[Job]):
         return (yield from self.read(take, deadline_after(timeout), pauses)) or []
 
     def finish(self) -> None:
-        for job in list(self._running.values()):
+        if self._running and not self._accepts_unsettled and not self.is_closing:
+            # The job may be running in a task or a thread, and a crash would lose it if it were accepted now.
+            raise RuntimeError(
+                f"{next(iter(self._running.values()))} is not settled: call accept(), retry() or reject() before the next "
+                "read or commit(), or use run(). To settle jobs later, pass auto_accept=False to work(); to accept each "
+                "job by asking for the next, pass auto_accept=True"
+            )
+        for job in list(self._running.values()) if self._accepts_unsettled else ():
             self.decide_by_default(job, ACCEPT)
 
     def commit(self) -> Steps[None]:
         if self.is_automatic:
-            if self._has_ended and self._running:
+            if self._running and (self._has_ended or (self.is_closing and not self._accepts_unsettled)):
                 self.raise_failure()
                 raise ValueError("cannot commit after close()")
             self.finish()
@@ -337,7 +346,7 @@ class Jobs(Session[Job]):
         by_decision = defaultdict(list)
         for token in self._unsent[:count]:
             failures = self._failed_sends.pop(token, None)
-            has_lost_sends = failures is not None and failures.first_error(decided_at) is not None
+            has_lost_sends = failures is not None and failures.claim_error(decided_at) is not None
             if has_lost_sends and self._decided[token] == ACCEPT:
                 self._decided[token] = Decision("RELEASE")
             by_decision[self._decided[token]].append(token)

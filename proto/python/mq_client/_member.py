@@ -307,7 +307,7 @@ class Member(Session[Item]):
             return {}
         self._held_commit = None
 
-        if (error := self._failed_sends.first_error(finished_at)) is not None:
+        if (error := self._failed_sends.claim_error(finished_at)) is not None:
             self._lose(list(self._partitions.values()))
             self.fail(error)
             return {}

@@ -23,6 +23,7 @@ from ._background import Background, Steps, is_background_thread, running_of
 from ._brokers import FIRST_ATTEMPT, Brokers, jittered
 from ._deliveries import FailedSends, Outcome, Sent
 from ._errors import Error, log
+from ._exit_status import note_failure
 from ._lanes import Entry, Lane, PartitionLane, TopicLane
 from ._partitioner import partitions_of
 
@@ -328,6 +329,7 @@ class Outbox(Background):
         failed = None
         if isinstance(outcome, Exception):
             failed = FailedSends(outcome, [(sent_at, future) for sent_at, _, _, _, future in entries])
+            note_failure(failed)
             for background in running_of(self.owner):
                 background.note_failed_sends(failed)
 

@@ -7,10 +7,12 @@ import inspect
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from queue import SimpleQueue
 
 from ._background import Steps
+from ._deliveries import Delivery
 from ._errors import log
 from ._jobs import ABANDON, ACCEPT, Decision, Job, Jobs
 from ._readers import AsyncReader, Reader
@@ -26,7 +28,7 @@ class Worker(Reader[Job]):
         return self._session.run(self._session.poll(max_records, timeout, pauses=False))
 
     def commit(self) -> None:
-        """Returns when all decisions are durable. With `auto_accept`, first accepts the jobs that were handed out.
+        """Returns when all decisions are durable. With `auto_accept=True`, first accepts the jobs that were handed out.
 
         Raises the first acknowledgement that has failed since the last call, such as LOCK_LOST.
         """
@@ -35,7 +37,8 @@ class Worker(Reader[Job]):
     def run(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
         """Calls `handler` for each job, in `concurrency` threads, and closes the worker at the end.
 
-        A job that the handler has not settled is retried if it raises, and with `auto_accept` is accepted if it returns.
+        A job that the handler has not settled is retried if it raises, and unless `auto_accept` is False, is accepted if it
+        returns. A future that it returns, as from a thread pool, is waited for first.
         After `stop`, running handlers are waited for. After an exception here, such as KeyboardInterrupt, they are not.
         """
         if inspect.iscoroutinefunction(handler):
@@ -49,6 +52,8 @@ class Worker(Reader[Job]):
                     result = handler(job)
                     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
                         handlers.abort(job, TypeError(f"the handler returned {result!r} instead of running the job"))
+                    elif handlers.accepts and isinstance(result, Future) and not isinstance(result, Delivery):
+                        result.result()  # the acknowledgement itself waits for a Delivery
 
         try:
             for _ in range(concurrency):

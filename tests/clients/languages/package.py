@@ -136,7 +136,7 @@ class Threads(WithTopic, unittest.TestCase):
     def test_a_job_comes_again_unless_it_is_accepted_or_rejected(self):
         self.client.produce(self.topic, ["done", "bad", "flaky"])
         seen = []
-        for job in self.client.work("workers", self.topic):
+        for job in self.client.work("workers", self.topic, auto_accept=True):
             seen.append((job.record.value.decode(), job.attempt))
             if seen[-1] == ("bad", 1):
                 job.reject("it is bad")
@@ -216,7 +216,7 @@ class Asyncio(WithTopic, unittest.IsolatedAsyncioTestCase):
     async def test_a_worker_accepts_a_job_by_asking_for_the_next(self):
         await self.aio.produce(self.topic, ["a", "b"])
         for expected in [["a", "b"], ["b"]]:
-            jobs = self.aio.work("workers", self.topic, prefetch=2)
+            jobs = self.aio.work("workers", self.topic, prefetch=2, auto_accept=True)
             self.assertEqual(values([(await jobs.__anext__()).record for _ in expected]), expected)
             await jobs.aclose()
 

@@ -34,7 +34,7 @@ class Threads:
         self.client.process(case.name, TOPIC, lambda batch: case.work(batch.records[0].offset) or {}, max_records=1)
 
     def work_inline(self, case):
-        for job in self.client.work(case.name, TOPIC, prefetch=4):
+        for job in self.client.work(case.name, TOPIC, prefetch=4, auto_accept=True):
             if case.work(job.record.offset):
                 break
 
@@ -89,7 +89,7 @@ class Asyncio:
         await self.client.process(case.name, TOPIC, handler, max_records=1)
 
     async def work_inline(self, case):
-        async for job in self.client.work(case.name, TOPIC, prefetch=4):
+        async for job in self.client.work(case.name, TOPIC, prefetch=4, auto_accept=True):
             if await case.work_async(job.record.offset):
                 break
 

@@ -175,6 +175,29 @@ def test_an_error_carries_the_key_with_which_to_repeat_the_call(client, new_topi
     assert client.produce(topic, "a", idempotency_key=key).is_repeat
 
 
+@pytest.mark.parametrize(
+    ("program", "status"),
+    [
+        ("producer.send(topic, 'a')", 0),
+        ("producer.send('mistyped', 'a')", 120),
+        ("producer.send('mistyped', 'a'); client.close(); sys.exit(0)", 120),
+        ("producer.send('mistyped', 'a'); raise KeyError", 1),
+        ("producer.send('mistyped', 'a').exception()", 0),
+        ("producer.send('mistyped', 'a')\nwith contextlib.suppress(mq_client.Error): producer.flush()", 0),
+        ("worker = client.work('g', topic); worker.run(lambda _: worker.stop() or producer.send('mistyped', 'a'))", 0),
+    ],
+)
+def test_a_program_that_has_dropped_records_does_not_exit_with_0(broker, new_topic, program, status):
+    start = (
+        "import contextlib, sys, mq_client; _, address, topic = sys.argv\n"
+        "client = mq_client.Client(address); producer = client.producer()\n"
+    )
+    command = [sys.executable, "-c", start + program, broker.address, new_topic(count=1)]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    assert ended.returncode == status, ended.stderr
+    assert ("call flush()" in ended.stderr) == (status == 120)
+
+
 def test_a_timeout_moves_on_to_the_next_broker(broker):
     with socket.create_server(("127.0.0.1", 0)) as hung:
         # The time suffices for only one attempt.

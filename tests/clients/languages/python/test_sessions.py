@@ -60,7 +60,7 @@ def test_a_job_outlasts_the_token_of_its_stream(tmp_path):
         client.create_topic("jobs", 1)
         client.produce("jobs", "long")
 
-        with Client(broker.address, token=lambda: signed_token(key, 4)).work("workers", "jobs") as worker:
+        with Client(broker.address, token=lambda: signed_token(key, 4)).work("workers", "jobs", auto_accept=True) as worker:
             wait_for_new_stream(worker, next(worker)._stream_number)
             assert client.work("workers", "jobs").poll(timeout=0.3) == []
             assert locked(client, "jobs") == {0: 0}
@@ -134,7 +134,7 @@ def test_a_hung_worker_loses_its_job_and_is_sent_no_other(client, new_topic):
 
 def test_a_worker_that_stalls_returns_its_prefetched_jobs_without_an_attempt(client, new_topic):
     topic = new_topic(count=90)
-    with client.work("workers", topic, hold_max=3600) as worker:
+    with client.work("workers", topic, hold_max=3600, auto_accept=True) as worker:
         stalled = next(job for job in worker if worker._session._waiting)
         wait_until(lambda: list(locked(client, topic)) == [stalled.record.offset])
         assert set(unsettled(client, topic, "workers").values()) == {0}
@@ -150,7 +150,7 @@ def test_a_job_is_returned_before_it_expires_unread(client, new_topic):
 
 def test_a_larger_poll_raises_the_concurrency_up_to_the_prefetch(client, new_topic):
     topic = new_topic(count=20)
-    with client.work("workers", topic, prefetch=8) as worker:
+    with client.work("workers", topic, prefetch=8, auto_accept=True) as worker:
         next(worker)
         worker.poll(10, timeout=None)
         wait_until(lambda: list(locked(client, topic)) == list(range(1, 9)))

@@ -25,8 +25,59 @@ def test_explicit_jobs_stay_unsettled_and_the_prefetch_bounds_them(client, new_t
             second.reject()
 
 
+@pytest.mark.parametrize(
+    "then",
+    [next, lambda it: it.poll(), lambda it: it.commit(), lambda it: it.stop() or next(it)],
+    ids=["next", "poll", "commit", "stop"],
+)
+def test_by_default_a_loop_that_leaves_a_job_unsettled_fails_and_accepts_nothing(client, new_topic, then):
+    topic = new_topic(count=3)
+    with client.work("workers", topic) as worker:
+        next(worker).accept()
+        next(worker)
+        with pytest.raises(RuntimeError, match="offset 1 .* auto_accept=False.* auto_accept=True"):
+            then(worker)
+    assert list(unsettled(client, topic, "workers")) == [1, 2]
+
+
+@pytest.mark.parametrize("polls", [False, True])
+def test_by_default_jobs_that_are_handed_to_tasks_are_not_accepted(client, broker, new_topic, polls):
+    topic = new_topic(count=3)
+
+    async def main():
+        async with AsyncClient(broker.address) as aio, aio.work("workers", topic) as worker:
+            for _ in range(2):
+                await (worker.poll(timeout=None) if polls else worker.__anext__())
+
+    with pytest.raises(RuntimeError, match="auto_accept"):
+        asyncio.run(main())
+    assert list(unsettled(client, topic, "workers")) == [0, 1, 2]
+
+
+def test_closing_ends_a_loop_without_accepting_its_job(client, new_topic):
+    topic = new_topic(count=1)
+    with client.work("workers", topic) as worker:
+        for _ in worker:
+            worker.close()
+    assert list(unsettled(client, topic, "workers")) == [0]
+
+
+def test_a_job_is_settled_by_the_future_that_its_handler_returns(client, new_topic):
+    topic = new_topic(count=2)
+    worker = client.work("workers", topic)
+
+    def work(job):
+        if job.record.offset == 1:
+            worker.stop()
+            raise KeyError
+
+    with ThreadPoolExecutor() as pool:
+        worker.run(lambda job: pool.submit(work, job))
+    assert unsettled(client, topic, "workers") == {1: 1}
+
+
 def test_a_decision_that_comes_too_late_is_reported(client, new_topic, caplog):
-    with client.work("workers", new_topic(count=2)) as worker:
+    with client.work("workers", new_topic(count=2), auto_accept=True) as worker:
         first = next(worker)
         second = next(worker)
         with pytest.raises(Error, match="auto_accept=False"):
@@ -39,7 +90,7 @@ def test_a_decision_that_comes_too_late_is_reported(client, new_topic, caplog):
 def test_a_plain_loop_accepts_a_job_from_before_a_restart(mq_broker, mq_client):
     mq_client.create_topic("jobs", 1)
     mq_client.produce("jobs", ["slow", "next"])
-    with mq_client.work("workers", "jobs") as worker:
+    with mq_client.work("workers", "jobs", auto_accept=True) as worker:
         next(worker)
         mq_broker.restart()
         wait_until(lambda: worker._session._stream_number > 1 and worker._session._is_open)
