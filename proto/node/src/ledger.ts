@@ -5,9 +5,13 @@
  * therefore waits at a barrier, and is not made if one of the handler's sends has failed unobserved.
  */
 
+import { addUnaccounted } from "./exit.js";
+
 /** A promise that notices when the program awaits it or adds a callback, and is therefore responsible for a failure. */
 class ObservedPromise<T> extends Promise<T> {
   isObserved = false;
+  /** The failed sends among which this one is counted until somebody takes responsibility for it. */
+  dropped: DroppedSends | undefined;
 
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
@@ -19,7 +23,31 @@ class ObservedPromise<T> extends Promise<T> {
     onRejected?: ((reason: unknown) => Rejected | PromiseLike<Rejected>) | null,
   ): Promise<Fulfilled | Rejected> {
     this.isObserved = true;
+    this.accountFor();
     return super.then(onFulfilled, onRejected);
+  }
+
+  /** Keeps the failure of this send from failing the process. */
+  accountFor(): void {
+    this.dropped?.add(-1);
+    this.dropped = undefined;
+  }
+}
+
+/** Counts the unobserved failures until a flush reports one of them, which stands for all. */
+class DroppedSends {
+  #count = 0;
+  #isReported = false;
+
+  add(change: number): void {
+    if (this.#isReported) return;
+    this.#count += change;
+    addUnaccounted(change);
+  }
+
+  report(): void {
+    this.add(-this.#count);
+    this.#isReported = true;
   }
 }
 
@@ -33,7 +61,7 @@ interface Generation {
 
 interface Failure {
   number: number;
-  promise?: { isObserved: boolean };
+  promise?: { isObserved: boolean; accountFor(): void };
   error?: unknown;
   next?: Failure;
 }
@@ -61,6 +89,7 @@ export class Ledger {
   #lastFailure: Failure = { number: 0 };
   /** The failure that the next flush reports. */
   #unflushed: Failure | undefined;
+  #dropped = new DroppedSends();
   #lastLogged: unknown;
 
   constructor(readonly warn: (problem: string) => void) {}
@@ -72,6 +101,7 @@ export class Ledger {
       this.#generations.push(generation);
     }
     generation.unsettledCount++;
+    addUnaccounted(1);
     const number = ++this.#sendsCount;
 
     let resolve: (value: T) => void;
@@ -90,6 +120,8 @@ export class Ledger {
         if (!promise.isObserved) {
           // The program may await the promise later, or rely on `flush`, so Node must not end it for an unhandled rejection.
           Promise.prototype.then.call(promise, undefined, () => {});
+          promise.dropped = this.#dropped;
+          this.#dropped.add(1);
           this.#noteFailure({ number, promise, error });
         }
         this.#settle(generation);
@@ -112,13 +144,15 @@ export class Ledger {
   afterSends(from: Mark, callback: (lost: Lost) => void): void {
     const sendsCount = this.#sendsCount;
     const report = (): void => {
+      let lost: Lost;
       for (let failure = from.lastFailure.next; failure !== undefined; failure = failure.next) {
         if (from.sendsCount < failure.number && failure.number <= sendsCount && !failure.promise?.isObserved) {
-          callback({ error: failure.error });
-          return;
+          lost ??= { error: failure.error };
+          // The handler's input is delivered again, so the record is not dropped.
+          failure.promise?.accountFor();
         }
       }
-      callback(undefined);
+      callback(lost);
     };
 
     const barrier = this.#barrier();
@@ -130,7 +164,11 @@ export class Ledger {
     await this.#barrier();
     const failure = this.#unflushed;
     this.#unflushed = undefined;
-    if (failure !== undefined && !failure.promise?.isObserved) throw failure.error;
+    if (failure === undefined || failure.promise?.isObserved) return;
+
+    this.#dropped.report();
+    this.#dropped = new DroppedSends();
+    throw failure.error;
   }
 
   #barrier(): Promise<void> | undefined {
@@ -158,6 +196,7 @@ export class Ledger {
 
   #settle(generation: Generation): void {
     generation.unsettledCount--;
+    addUnaccounted(-1);
     while (this.#generations[0]?.unsettledCount === 0) this.#generations.shift()?.resolve?.();
   }
 }

@@ -79,11 +79,16 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         name: "Node",
         shown: ("node.md", &["worker.ts"]),
         probes: &["npm --version"],
-        additions: &[("drivers/driver.ts", "driver.ts"), ("drivers/package.test.cjs", "package.test.cjs")],
+        additions: &[
+            ("drivers/driver.ts", "driver.ts"),
+            ("drivers/package.test.cjs", "package.test.cjs"),
+            ("drivers/exit.test.cjs", "exit.test.cjs"),
+        ],
         install: Some("npm install --no-save ../../node/mq-client-0.1.16.tgz esbuild@0.28.2"),
         driver: "node build/driver.js",
         checks: &[
             "node package.test.cjs",
+            "node exit.test.cjs",
             "npx esbuild package.test.cjs --bundle --minify --platform=node --outfile=../../../bundle.cjs",
             "node ../../../bundle.cjs",
             "npm install --prefix ../../../benches/jobs/node --no-save ../../node/mq-client-0.1.16.tgz",

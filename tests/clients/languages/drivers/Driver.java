@@ -91,6 +91,7 @@ class Driver {
               .start(Driver::work)
               .await();
       case "throwaway" -> throwaway();
+      case "unclosed" -> MqClient.builder().build().send(topic, Message.of("unclosed"));
       default -> throw new IllegalArgumentException(command);
     }
   }
@@ -200,6 +201,18 @@ class Driver {
         throw new AssertionError(
             "the offset is " + offset + ", and there are " + topicCount + " topics");
       }
+      sendFromProgramThatNeverCloses(broker.address());
+      if (own.send(topic, Message.of("last")).join().offset() != 3) {
+        throw new AssertionError("a program has ended without sending its message");
+      }
     }
+  }
+
+  static void sendFromProgramThatNeverCloses(String address) throws Exception {
+    String java = ProcessHandle.current().info().command().orElseThrow();
+    String classPath = System.getProperty("java.class.path");
+    var program = new ProcessBuilder(java, "-cp", classPath, "Driver", "unclosed", topic);
+    program.environment().put("MQ_BROKERS", address);
+    program.inheritIO().start().waitFor();
   }
 }

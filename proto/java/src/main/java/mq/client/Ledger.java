@@ -182,6 +182,14 @@ final class Ledger {
     }
   }
 
+  /** Returns whether all earlier sends are settled within this time. It reports no failures. */
+  boolean awaitSettled(long timeoutMs) {
+    return barrier()
+        .thenApply(ignored -> true)
+        .completeOnTimeout(false, timeoutMs, TimeUnit.MILLISECONDS)
+        .join();
+  }
+
   private synchronized CompletableFuture<Void> barrier() {
     if (generations.isEmpty()) {
       return CompletableFuture.completedFuture(null);

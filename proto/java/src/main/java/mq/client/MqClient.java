@@ -32,9 +32,13 @@ public final class MqClient implements AutoCloseable {
   private final Producer producer;
   private final Set<Session<?, ?>> sessions = ConcurrentHashMap.newKeySet();
 
+  /** The producer's threads are daemons, so the JVM would otherwise drop unconfirmed messages. */
+  private final Thread exitHook = new Thread(this::awaitSendsAtExit, "mq-exit");
+
   private MqClient(Settings settings) {
     brokers = new Brokers(settings);
     producer = new Producer(brokers, ledger, settings);
+    unlessExiting(() -> Runtime.getRuntime().addShutdownHook(exitHook));
   }
 
   /**
@@ -178,6 +182,23 @@ public final class MqClient implements AutoCloseable {
     } finally {
       giveUp.cancel(false);
       brokers.close();
+      unlessExiting(() -> Runtime.getRuntime().removeShutdownHook(exitHook));
+    }
+  }
+
+  /** Leaves the client open, because the program's own hooks run at the same time. */
+  private void awaitSendsAtExit() {
+    if (!ledger.awaitSettled(brokers.timeoutMs)) {
+      // A logging framework may have been shut down by now.
+      System.err.println("mq-client: exiting with unconfirmed messages, which may be lost");
+    }
+  }
+
+  private static void unlessExiting(Runnable changeHooks) {
+    try {
+      changeHooks.run();
+    } catch (IllegalStateException expected) {
+      // The hooks are already running.
     }
   }
 
