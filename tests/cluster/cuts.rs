@@ -16,7 +16,7 @@ fn a_group_reads_the_records_that_get_the_offsets_which_a_repair_has_cut_off() {
     ok(&mqd, "topic create t --partitions 1");
     ok(&mqd, "produce t kept");
     ok(&mqd, "produce t doomed");
-    assert_eq!(ok(&mqd, "consume t -g g -n 2"), "kept\ndoomed\n");
+    assert_eq!(ok(&mqd, "consume t -g g -n 2 --auto-ack"), "kept\ndoomed\n");
     assert!(mqd.terminate().success());
 
     flip_bit(mqd.data_dir(), "doomed").expect("records are stored as they are");

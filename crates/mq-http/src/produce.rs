@@ -11,8 +11,9 @@ use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
 use mq_broker::api::Error;
 use mq_broker::offload;
 use mq_grpc::Services;
-use mq_notation::json_record::Line;
+use mq_notation::json_record::{CopyPlacement, Line};
 use mq_proto::v1;
+use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_types::ErrorReason;
 use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
@@ -53,7 +54,7 @@ pub(crate) async fn record(
 
     if let Some(keyed) = keyed {
         let Places { places, header } =
-            keyed.append(services, topic, vec![Line { partition, record }]).await?;
+            keyed.append(services, topic, vec![Line { partition, source_partition: None, record }]).await?;
         let &(partition, offset) = places.first().ok_or(Error::WRONG_REPLY)?;
         let mut response = respond::whole(JSON, respond::line(&Outcome::Stored { partition, offset }));
         response.headers_mut().extend([header]);
@@ -95,7 +96,7 @@ fn queue_headers(request: &Request) -> impl Iterator<Item = &'static str> {
 
 /// Nothing is appended unless all lines can be read. The first failure ends the batch, so no line overtakes a failed one.
 pub(crate) async fn batch(services: &Services, request: Request, topic: String) -> Result<Response, Refusal> {
-    let query = Query::of(&request, &["partition", "atomic"])?;
+    let query = Query::of(&request, &["partition", "keep_partitions", "atomic"])?;
     let partition = query.number("partition", 0..=i32::MAX)?;
     if let Some(name) = queue_headers(&request).next() {
         return Err(Refusal::invalid(
@@ -103,10 +104,15 @@ pub(crate) async fn batch(services: &Services, request: Request, topic: String) 
             "a batch does not take this header; put it in the `headers` of each line",
         ));
     }
+    let keeps_partitions = query.get("keep_partitions")?.unwrap_or(false);
+    if keeps_partitions && partition.is_some() {
+        return Err(Refusal::invalid("keep_partitions", "it contradicts `partition`; leave one of them out"));
+    }
     let keyed = Keyed::of(services, &request, query.get("atomic")?.unwrap_or(false))?;
     services.wait_to_produce().await;
     let (body, _permit) = body::read(services, request).await?;
-    let lines = offload::convert(body.len(), move || parse(&body, partition)).await?;
+    let mut lines = offload::convert(body.len(), move || parse(&body, partition)).await?;
+    place_copies(services, &topic, &mut lines, keeps_partitions).await?;
 
     if let Some(keyed) = keyed {
         let Places { places, header } = keyed.append(services, topic, lines).await?;
@@ -132,6 +138,30 @@ pub(crate) async fn batch(services: &Services, request: Request, topic: String) 
         }
     };
     Err(refusal.with_member("records", &batch.outcomes))
+}
+
+/// Sets the partitions of the lines that were read from a topic.
+async fn place_copies(
+    services: &Services,
+    topic: &str,
+    lines: &mut [Line],
+    keeps_partitions: bool,
+) -> Result<(), Refusal> {
+    let placement = if keeps_partitions {
+        CopyPlacement::SourcePartition
+    } else if lines.iter().any(|line| line.partition.is_none() && line.is_keyless_copy()) {
+        let request = v1::DescribeTopicRequest { topic: topic.to_owned() };
+        let mut client = AdminServiceClient::new(services.clone()).max_decoding_message_size(usize::MAX);
+        let described = client.describe_topic(request).await?.into_inner().topic.ok_or(Error::WRONG_REPLY)?;
+        CopyPlacement::ByKeyOrSource { partition_count: described.partition_count }
+    } else {
+        CopyPlacement::ByKey
+    };
+
+    for line in lines {
+        line.partition = line.target_partition(placement);
+    }
+    Ok(())
 }
 
 fn stored_batch(services: &Services, outcomes: Vec<Outcome>) -> Response {
@@ -211,7 +241,7 @@ impl Batch<'_> {
     /// that names no partition: it may go to any.
     fn parts(&self) -> Vec<Vec<usize>> {
         let (mut parts, mut open) = (Vec::<Vec<usize>>::new(), BTreeMap::new());
-        for (index, Line { partition, record }) in self.lines.iter().enumerate() {
+        for (index, Line { partition, record, .. }) in self.lines.iter().enumerate() {
             if open.contains_key(&None) != partition.is_none() {
                 open.clear();
             }

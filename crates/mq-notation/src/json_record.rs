@@ -1,5 +1,8 @@
 //! Records as JSON objects, one per line. What [`Record`] writes, [`Line`] reads, so copied records keep their keys,
-//! values, headers, timestamps and partitions, including nulls and binary data.
+//! values, headers and timestamps, including nulls and binary data.
+//!
+//! A line with a `topic` or an `offset` is a copy, and its `partition` only says where it was read. In a topic with
+//! another number of partitions, that partition would separate the record from the later ones of its key.
 
 use bytes::Bytes;
 use mq_proto::v1;
@@ -83,10 +86,26 @@ fn bytes_field<S: serde::Serializer>(
 /// A record to be appended.
 #[derive(Debug)]
 pub struct Line {
-    /// `None`: the key decides.
+    /// The partition to write to; `None`: the key decides.
     pub partition: Option<i32>,
+    /// The partition that a copy was read from.
+    pub source_partition: Option<i32>,
     /// The record, without an offset.
     pub record: v1::Record,
+}
+
+/// How the partition of a copy is chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyPlacement {
+    /// As for a new record.
+    ByKey,
+    /// By its key. Copies without one stay together if they come from one partition, so that they keep their order.
+    ByKeyOrSource {
+        /// The number of partitions of the target.
+        partition_count: i32,
+    },
+    /// It is the partition that the copy was read from.
+    SourcePartition,
 }
 
 /// One line of input. Unknown fields are refused, since a mistyped `value` would store a null.
@@ -103,12 +122,10 @@ struct JsonRecord {
     value_hex: Option<String>,
     #[serde(default)]
     headers: Vec<JsonHeader>,
-    /// The topic that the record was copied from. Ignored: the caller names the target.
-    #[serde(default, rename = "topic")]
-    _topic: IgnoredAny,
-    /// The offset in that topic. Ignored: the broker assigns a new one.
-    #[serde(default, rename = "offset")]
-    _offset: IgnoredAny,
+    /// The topic that the record was copied from. The caller names the target.
+    topic: Option<IgnoredAny>,
+    /// The offset in that topic. The broker assigns a new one.
+    offset: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -130,7 +147,7 @@ impl Line {
         if line.trim_ascii_start().starts_with(b"[") {
             return Err("this is an array; expected one object on each line".to_owned());
         }
-        let JsonRecord { partition, timestamp_ms, key, key_hex, value, value_hex, headers, .. } =
+        let JsonRecord { partition, timestamp_ms, key, key_hex, value, value_hex, headers, topic, offset } =
             serde_json::from_slice(line).map_err(|error| error.to_string())?;
         if let Some(partition) = partition.filter(|&partition| partition < 0) {
             return Err(format!("{partition} is not a partition"));
@@ -147,7 +164,27 @@ impl Line {
             timestamp: timestamp_ms.filter(|&ms| ms != -1).map(timestamp_of_ms), // -1: not known
             offset: 0,
         };
-        Ok(Line { partition, record })
+        if topic.is_some() || offset.is_some() {
+            return Ok(Line { partition: None, source_partition: partition, record });
+        }
+        Ok(Line { partition, source_partition: None, record })
+    }
+
+    /// True if this is a copy that has no key to choose its partition.
+    pub fn is_keyless_copy(&self) -> bool {
+        self.source_partition.is_some() && self.record.key.is_none()
+    }
+
+    /// The partition to write to; `None`: the key decides.
+    pub fn target_partition(&self, placement: CopyPlacement) -> Option<i32> {
+        let of_copy = match placement {
+            CopyPlacement::SourcePartition => self.source_partition,
+            CopyPlacement::ByKeyOrSource { partition_count } if self.is_keyless_copy() => {
+                self.source_partition.and_then(|source| source.checked_rem(partition_count))
+            }
+            CopyPlacement::ByKey | CopyPlacement::ByKeyOrSource { .. } => None,
+        };
+        self.partition.or(of_copy)
     }
 }
 

@@ -25,7 +25,8 @@ Examples:
 
 Input format: %v value, %k key, %p partition, %h headers (a=1,b=2), %d timestamp (as TIME in consume -o), each up to \
 the text after it; \\n \\r \\t \\\\ \\0 \\xHH as in C. json: one object per line, with \
-\"value\" and, optionally, \"key\", \"headers\", \"timestamp_ms\" and \"partition\" (-p sends all to one partition).";
+\"value\" and, optionally, \"key\", \"headers\", \"timestamp_ms\" and \"partition\". A line with \"topic\" or \"offset\" is a \
+copy, which is partitioned by its key unless -p or --keep-partitions is given.";
 
 pub(crate) const CONSUME: &str = "\
 Examples:
@@ -35,7 +36,12 @@ Examples:
 
 Format: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %H with AMQP headers unpacked, %% a percent \
 sign; \\n \\r \\t \\\\ \\0 \\xHH as in C. Times are in ms since 1970: %d is the timestamp set by the producer, and %a \
-is the append time, which -o @TIME uses. %a requires a lookup per record, so it is slow for many records.";
+is the append time, which -o @TIME uses. %a requires a lookup per record, so it is slow for many records.
+
+The command of --exec gets the variables MQ_TOPIC, MQ_PARTITION, MQ_OFFSET, MQ_TIMESTAMP_MS and MQ_KEY (unset if the \
+key is null, contains a zero byte or exceeds 32 KiB), and from a queue MQ_ATTEMPT, MQ_FENCE_EPOCH and MQ_FENCE_NUMBER. \
+In a queue, exit status 65 rejects the record, and any other failure retries it. A group member stops at the first \
+failure. With -n, mqctl exits with 1 if any command has failed.";
 
 pub(crate) const MIRROR: &str = "\
 Examples:
@@ -322,7 +328,7 @@ pub(crate) const LOG_DUMP: &str = "\
 Examples:
   mqctl log dump ./mq-data
   mqctl log dump ./mq-data --quorum 1024 -o json
-  mqctl log dump ./mq-data --records --topic orders | mqctl produce orders -f json";
+  mqctl log dump ./mq-data --records --topic orders | mqctl produce orders -f json --keep-partitions";
 
 pub(crate) const LOG_VERIFY: &str = "\
 Examples:

@@ -372,10 +372,20 @@ pub struct Consume {
     /// json means the same as -f json; the short form -o is taken by the offset
     #[arg(long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
     pub output: Option<OutputFormat>,
-    /// Consume from this group's queue, creating it if necessary; each record goes to one consumer. Records are
-    /// acknowledged once written to stdout: to take only a few, use -n, not `| head`
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "offset", "partitions"])]
+    /// Consume from this group's queue, creating it if necessary; each record goes to one consumer
+    #[arg(long, value_name = "GROUP", group = "settling", conflicts_with_all = ["group", "offset", "partitions"])]
     pub queue: Option<String>,
+    /// With --queue or -g, run this shell command for each record, which it gets on stdin in the format of -f. The
+    /// record is acknowledged or committed if the command exits with 0
+    #[arg(long, value_name = "COMMAND", requires = "settling")]
+    pub exec: Option<String>,
+    /// End a command of --exec that runs for longer than this, and count it as failed [default: 30m]
+    #[arg(long, value_name = "DURATION", requires = "exec", value_parser = mq_notation::time::parse_duration)]
+    pub hold_time: Option<std::time::Duration>,
+    /// With --queue or -g, acknowledge or commit records as soon as they are written to stdout, even if its reader
+    /// never processes them. Required to print more than one record to a pipe
+    #[arg(long, requires = "settling", conflicts_with = "exec")]
+    pub auto_ack: bool,
     #[command(flatten)]
     pub member: Member,
 }
@@ -385,10 +395,8 @@ pub struct Consume {
 #[command(next_help_heading = "Consumer group")]
 #[group(conflicts_with = "partitions")]
 pub struct Member {
-    /// Join this consumer group and resume from its committed offsets; -o applies only to partitions without one.
-    /// Records are committed once written to stdout, even if nothing reads them: to take only a few, use -n, not `|
-    /// head`
-    #[arg(short, long)]
+    /// Join this consumer group and resume from its committed offsets; -o applies only to partitions without one
+    #[arg(short, long, group = "settling")]
     pub group: Option<String>,
     /// Also read all current and future topics whose whole name matches
     #[arg(long, value_name = "REGEX", requires = "group", value_parser = clap::builder::NonEmptyStringValueParser::new())]

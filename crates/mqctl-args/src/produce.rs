@@ -66,6 +66,9 @@ pub struct Produce {
     #[arg(short, long, value_name = "N", allow_negative_numbers = true,
         value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
+    /// With -f json, write each copied record to the partition that it was read from, instead of that of its key
+    #[arg(long, conflicts_with = "partition")]
+    pub keep_partitions: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -7,6 +7,7 @@ use std::io::{self, BufRead};
 
 use bytes::Bytes;
 use mq_client::{ProducerRecord, v1};
+use mq_notation::json_record::CopyPlacement;
 
 use crate::{
     json_input,
@@ -107,7 +108,7 @@ pub enum InputError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InputFormat {
     /// One JSON object per line.
-    Json,
+    Json(CopyPlacement),
     /// Fields with separators.
     Fields(Fields),
 }
@@ -124,7 +125,7 @@ impl InputFormat {
     /// Parses the argument of `-f`.
     pub fn parse(format: &str) -> Result<InputFormat, FormatError> {
         if format == JSON {
-            return Ok(InputFormat::Json);
+            return Ok(InputFormat::Json(CopyPlacement::ByKey));
         }
         let mut prefix = Vec::new();
         let mut fields: Vec<(char, Vec<u8>)> = Vec::new();
@@ -159,7 +160,7 @@ impl InputFormat {
     /// Whether each record ends with a line.
     pub fn reads_lines(&self) -> bool {
         match self {
-            InputFormat::Json => true,
+            InputFormat::Json(_) => true,
             InputFormat::Fields(fields) => fields.record_end().ends_with(b"\n"),
         }
     }
@@ -182,7 +183,7 @@ impl InputFormat {
     /// Reads the next record; `None` at the end of the input. `number` is the record's number for messages, from 1.
     pub fn read(&self, input: &mut impl BufRead, number: u64) -> Result<Option<ProducerRecord>, InputError> {
         match self {
-            InputFormat::Json => json_input::read(input, number),
+            InputFormat::Json(placement) => json_input::read(input, number, *placement),
             InputFormat::Fields(fields) => fields.read(input, number),
         }
     }

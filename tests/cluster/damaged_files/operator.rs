@@ -61,7 +61,7 @@ impl<'a> Operator<'a> {
         let file = self.attic.path().join("rescued");
         let probes = (0..PARTITIONS_COUNT).map(|it| format!("{{\"partition\":{it},\"value\":\"probe\"}}\n"));
         fs::write(&file, String::from_iter(probes) + &self.rescued).expect("it is writable");
-        stdout(&ask(self.cluster, &format!("produce t -f json --file {}", file.display())));
+        stdout(&ask(self.cluster, &format!("produce t -f json --keep-partitions --file {}", file.display())));
     }
 
     fn attend_to_brokers(&mut self) {

@@ -50,8 +50,8 @@ def grpc():
     producer = mqctl("produce", "grpc", stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
     keep_doing(lambda: print(BODY, file=producer.stdin, flush=True))
     keep_doing(consume, "grpc-reader")
-    keep_doing(consume, "grpc-group", "-g", "readers")
-    keep_doing(consume, "grpc-queue", "--queue", "workers")
+    keep_doing(consume, "grpc-group", "-g", "readers", "--auto-ack")
+    keep_doing(consume, "grpc-queue", "--queue", "workers", "--auto-ack")
 
 
 def http():

@@ -252,7 +252,7 @@ fn queues_groups_searches_and_retention_reach_evicted_records() {
     let described =
         || serde_json::from_str::<serde_json::Value>(&brokers.ok("group describe g -o json")).unwrap();
     wait_until(described, |group| group["partitions"][0]["lag_ms"].as_i64() > Some(0));
-    assert!(brokers.ok("consume t --queue q -n 5") == all);
+    assert!(brokers.ok("consume t --queue q -n 5 --auto-ack") == all);
     assert!(brokers.ok("consume t -g g -n 1").starts_with("evicted-2"));
     assert!(brokers.ok("search t offset<1").contains("evicted-1"));
     brokers.ok("topic alter t --set retention.ms=1");

@@ -156,7 +156,7 @@ fn a_restored_copy_neither_expires_nor_loses_its_settled_records_at_once() {
     brokers.ok("produce t later");
     wait_until_empty();
     assert_eq!(brokers.ok("consume copy -o start:end"), "a\nb\nc\n");
-    assert_eq!(brokers.ok("consume copy --queue w -n 2"), "b\nc\n");
+    assert_eq!(brokers.ok("consume copy --queue w -n 2 --auto-ack"), "b\nc\n");
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn a_step_logs_only_the_delayed_records_that_are_new() {
         record(None, Some("reminder"), &[("mq-deliver-at", Some(&due_ms))])
     };
     primary.grpc(0).call(&batch("t", 0, (0..5_000).map(delayed).collect()));
-    run(&primary, &["produce t now", "consume t --queue q -n 2"]);
+    run(&primary, &["produce t now", "consume t --queue q -n 2 --auto-ack"]);
     ship(&primary, &standby, "one");
 
     // Segments are preallocated with zeros.

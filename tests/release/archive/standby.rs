@@ -86,8 +86,8 @@ fn it_follows_every_kind_of_change_and_is_promoted_without_the_store() {
     for line in [
         "produce t x",
         "consume t -n 1",
-        "consume t -g g",
-        "consume t --queue q",
+        "consume t -g g -n 1",
+        "consume t --queue q -n 1",
         "topic create u",
         "backup create",
     ] {
@@ -292,7 +292,7 @@ fn a_switchover_and_the_way_back_lose_nothing() {
     second.ok("produce t fourth");
     switch(&second, &first);
     first.ok("produce t fifth");
-    assert_eq!(first.ok("consume t -g g -n 3"), "third\nfourth\nfifth\n");
+    assert_eq!(first.ok("consume t -g g -n 3 --auto-ack"), "third\nfourth\nfifth\n");
     assert!(!first.ok("user list").contains("ann"));
     for brokers in [&first, &second] {
         brokers.ok("backup verify --deep");

@@ -40,7 +40,7 @@ fn standby_without_a_broker(dir: &Path) -> Cluster {
     for partition in 0..3 {
         primary.ok(&format!("produce wide -p {partition} kept"));
     }
-    primary.ok("consume wide -g g -n 3");
+    primary.ok("consume wide -g g -n 3 --auto-ack");
     ship(&primary, &standby, "one");
     primary.kill_all();
     standby.kill(2);

@@ -9,8 +9,8 @@ fn producers_groups_and_queues_work_on_a_log_that_was_trimmed_in_format_1() {
     let mut mqd = old.start();
     // A replica that believes that it has missed entries would give this queue the old records too.
     run(&mqd, "queue alter trimmed newcomers --set start=latest");
-    assert_eq!(run(&mqd, "consume trimmed --group readers --count 2 -f %o,"), "45,46,");
-    assert_eq!(run(&mqd, "consume trimmed --queue workers --count 2 -f %o,"), "45,46,");
+    assert_eq!(run(&mqd, "consume trimmed --group readers --count 2 --auto-ack -f %o,"), "45,46,");
+    assert_eq!(run(&mqd, "consume trimmed --queue workers --count 2 --auto-ack -f %o,"), "45,46,");
     run(&mqd, "produce trimmed new");
     mqd.kill();
     let mqd = old.start();

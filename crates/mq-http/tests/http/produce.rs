@@ -41,6 +41,30 @@ async fn the_body_is_the_value_and_only_the_named_headers_are_kept() {
 }
 
 #[tokio::test]
+async fn a_copy_goes_to_the_partition_of_its_key_unless_its_own_is_kept() {
+    let server = start().await;
+    let home =
+        server.post(BATCH, lines([json!({"key": "k", "value": "new"})])).await.ok()["records"][0].clone();
+    let home = home["partition"].as_i64().unwrap();
+    let copy = |key: Option<&str>, partition: i64| json!({"topic": "old", "partition": partition, "offset": 0, "key": key, "value": ""});
+
+    for (query, line, expected) in [
+        ("", copy(Some("k"), 1 - home), home),
+        ("?atomic=true", copy(Some("k"), 1 - home), home),
+        ("", copy(None, 5), 1),
+        ("", copy(None, 4), 0),
+        ("?partition=1", copy(None, 4), 1),
+        ("?keep_partitions=true", copy(Some("k"), 1 - home), 1 - home),
+    ] {
+        let stored = server.post(&format!("{BATCH}{query}"), lines([line.clone()])).await.ok();
+        assert_eq!(stored["records"][0]["partition"], expected, "{query} {line}");
+    }
+    let both = format!("{BATCH}?keep_partitions=true&partition=0");
+    server.post(&both, lines([copy(None, 0)])).await.refused(400, "contradicts");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_batch_with_one_bad_line_stores_nothing() {
     let server = start().await;
     for (bad, said) in [

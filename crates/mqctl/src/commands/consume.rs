@@ -1,9 +1,12 @@
 //! `mqctl consume`: prints the records of one or more topics, up to an end or until ctrl-C.
 
+mod destination;
+mod exec;
 mod held_back;
 mod member;
 mod offsets;
 pub(super) mod printer;
+mod process;
 mod worker;
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
@@ -16,7 +19,7 @@ use mq_client::{
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(super) use self::offsets::{at_offset, offsets};
-use self::{offsets::offsets_clamped, printer::Printer};
+use self::{destination::Destination, exec::Executor, offsets::offsets_clamped, printer::Printer};
 use crate::{
     cli::{Consume, Globals},
     exit::{Exit, usage},
@@ -34,6 +37,21 @@ const TERMINATED_EXIT_CODE: i32 = 143;
 /// How long the last commit or ack may take after SIGTERM.
 const TERMINATE_PATIENCE: Duration = Duration::from_secs(5);
 
+/// What a member or a worker does with a record before it commits or acknowledges it.
+enum Handler {
+    Print(Destination),
+    Exec(Executor),
+}
+
+impl Handler {
+    fn of(args: &Consume) -> anyhow::Result<Handler> {
+        match &args.exec {
+            Some(line) => Executor::new(line, args).map(Handler::Exec),
+            None => Destination::of_stdout(args).map(Handler::Print),
+        }
+    }
+}
+
 /// Prints records until the range ends, the count is reached, or ctrl-C.
 pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> anyhow::Result<Exit> {
     if args.follow && args.offset.to.is_some() {
@@ -42,19 +60,22 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
     let mut printer = Printer::new(&args.format, output, args.count)?;
     if let Some(group) = &args.member.group {
         let options = member::options(&args)?;
+        let handler = Handler::of(&args)?;
         let session = Session::open(globals, output).await?;
         return tokio::select! {
-            exit = member::run(&session, group, &args, options, &mut printer) => exit,
+            exit = member::run(&session, group, &args, options, &mut printer, handler) => exit,
+            never = held_back::report(&session, &args.topics, &[]) => match never {},
+        };
+    }
+    if let Some(group) = &args.queue {
+        let handler = Handler::of(&args)?;
+        let session = Session::open(globals, output).await?;
+        return tokio::select! {
+            exit = worker::run(&session, group, &args, &mut printer, handler) => exit,
             never = held_back::report(&session, &args.topics, &[]) => match never {},
         };
     }
     let session = Session::open(globals, output).await?;
-    if let Some(group) = &args.queue {
-        return tokio::select! {
-            exit = worker::run(&session, group, &args, &mut printer) => exit,
-            never = held_back::report(&session, &args.topics, &[]) => match never {},
-        };
-    }
     let mut plan = ReadPlan::default();
     for topic in &args.topics {
         plan.add(&session, topic, &args).await?;

@@ -33,8 +33,9 @@ const ACK_REPORT_DELAY: Duration = Duration::from_secs(1);
 pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> anyhow::Result<Exit> {
     let format = input_format(&args)?;
     let template = Template::of(&args)?;
-    let input = Input::open(&args, format, globals.quiet)?;
+    let mut input = Input::open(&args, format, globals.quiet)?;
     let session = &Session::open(globals, output).await?;
+    input.place_copies(session, &args).await?;
     if let Some(due_in_ms) = template.due_in_ms() {
         super::produce_retention::warn_if_deleted_before(session, &args.topic, due_in_ms).await;
     }
@@ -137,6 +138,9 @@ fn input_format(args: &Produce) -> anyhow::Result<InputFormat> {
             )));
         }
     }
+    if args.keep_partitions && !matches!(format, InputFormat::Json(_)) {
+        return Err(usage("--keep-partitions requires -f json; in another format, %p names the partition"));
+    }
     if args.text && format.expects_carriage_return() {
         return Err(usage("--text turns each line end into \\n: leave \\r out of the format"));
     }
@@ -184,7 +188,7 @@ impl Template {
     }
 
     /// Applies the template to a record that was read. The partition and the due time of the command line win over
-    /// those of the record: records in JSON name the partition they were copied from.
+    /// those of the record.
     pub(super) fn fill(&self, read: ProducerRecord) -> ProducerRecord {
         let mut headers: Vec<_> = self.headers.iter().cloned().chain(read.headers).collect();
         let delayed_ms = || Some(self.delay_ms?.saturating_add(Timestamp::now().as_millisecond()));

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use mq_client::ProducerRecord;
+use mq_notation::json_record::CopyPlacement;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     input_format::{InputError, InputFormat},
     output::print_message,
     queue_headers,
+    session::Session,
     text_input::{Artifact, Decoded},
 };
 
@@ -66,13 +68,25 @@ impl Input {
             None if !args.values.is_empty() => Source::Arguments(args.values.clone()),
             None => Source::Stdin,
         };
-        let is_text = args.text || format == InputFormat::Json;
+        let is_text = args.text || matches!(format, InputFormat::Json(_));
         let untold = match format.reads_lines() && !is_text && !quiet {
             true => vec![Artifact::Utf16, Artifact::Bom, Artifact::Crlf, Artifact::EmptyLine],
             false => Vec::new(),
         };
         let reader = Reader { format, is_text, has_raw_headers: args.raw_headers, progress, untold };
         Ok(Input { from, reader })
+    }
+
+    /// Decides where copied records go, which in JSON name the partition that they were read from.
+    pub(super) async fn place_copies(&mut self, session: &Session, args: &Produce) -> anyhow::Result<()> {
+        let InputFormat::Json(placement) = &mut self.reader.format else { return Ok(()) };
+        if args.keep_partitions {
+            *placement = CopyPlacement::SourcePartition;
+        } else if args.key.is_none() && args.partition.is_none() {
+            let partition_count = session.topic(&args.topic).await?.partition_count;
+            *placement = CopyPlacement::ByKeyOrSource { partition_count };
+        }
+        Ok(())
     }
 
     /// Whether somebody types the records.

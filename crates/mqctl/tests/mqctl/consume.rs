@@ -44,6 +44,45 @@ async fn each_of_several_topics_is_read_to_its_own_end() {
 }
 
 #[tokio::test]
+async fn a_copy_goes_to_the_partition_of_its_key_and_keyless_ones_stay_together() {
+    let (mqctl, _broker) = broker_after(&["topic create t -p 5", "produce t -p 4 x y z"]).await;
+    let keyed = String::from_iter((0..12).map(|number| format!("key-{number}=v\n")));
+    assert!(mqctl.run_with_input(r"produce t -f %k=%v\n", &keyed).await.status.success());
+    let copies = mqctl.ok("consume t -o start:end -f json").await;
+
+    for (target, partition_count, options) in [("more", 7, ""), ("fewer", 3, ""), ("atomic", 7, "--atomic")] {
+        mqctl.ok(&format!("topic create {target} -p {partition_count}")).await;
+        let copied = mqctl.run_with_input(&format!("produce {target} -f json {options}"), &copies).await;
+        assert!(copied.status.success(), "{copied:?}");
+        assert!(
+            mqctl.run_with_input(&format!(r"produce {target} -f %k=%v\n"), &keyed).await.status.success()
+        );
+
+        let places = mqctl.ok(&format!(r"consume {target} -o start:end -f %k@%p\n")).await;
+        let places = std::collections::BTreeSet::from_iter(places.lines());
+        assert_eq!(places.len(), 13, "{places:?}");
+        assert!(places.contains(format!("@{}", 4 % partition_count).as_str()), "{places:?}");
+    }
+
+    mqctl.ok("topic create rekeyed -p 7").await;
+    let keyless =
+        String::from_iter(copies.split_inclusive('\n').filter(|line| line.contains(r#""key":null"#)));
+    for key in ["a", "b"] {
+        assert!(
+            mqctl
+                .run_with_input(&format!("produce rekeyed -f json -k {key}"), &keyless)
+                .await
+                .status
+                .success()
+        );
+        mqctl.ok(&format!("produce rekeyed -k {key} new")).await;
+    }
+    let places = mqctl.ok(r"consume rekeyed -o start:end -f %k@%p\n").await;
+    assert_eq!(std::collections::BTreeSet::from_iter(places.lines()).len(), 2, "{places}");
+    assert!(mqctl.fails(2, "produce t --keep-partitions").await.contains("requires -f json"));
+}
+
+#[tokio::test]
 async fn a_copy_has_everything_and_times_are_told_apart() {
     let (mqctl, _broker) = broker_after(&["topic create t copy -p 3"]).await;
     let input = concat!(
@@ -54,7 +93,7 @@ async fn a_copy_has_everything_and_times_are_told_apart() {
     assert!(mqctl.run_with_input("produce t -f json", input).await.status.success());
     let original = mqctl.ok("consume t -o start:end -f json").await;
     assert_eq!(original.lines().count(), 2, "{original}");
-    assert!(mqctl.run_with_input("produce copy -f json", &original).await.status.success());
+    assert!(mqctl.run_with_input("produce copy -f json --keep-partitions", &original).await.status.success());
     let copy = mqctl.ok("consume copy -o start:end -f json").await;
     assert_eq!(copy, original.replace("\"topic\":\"t\"", "\"topic\":\"copy\""));
 
@@ -101,13 +140,13 @@ async fn a_consume_reports_an_outage_and_goes_on_where_it_was() {
 #[tokio::test]
 async fn a_member_commits_exactly_what_it_has_printed() {
     let (mqctl, _broker) = broker_after(&["topic create t", "produce t a b c d"]).await;
-    let counted = mqctl.run("consume t -g g -n 2").await;
+    let counted = mqctl.run("consume t -g g -n 2 --auto-ack").await;
     assert_eq!((outcome(&counted).0, outcome(&counted).1), (0, "a\nb\n"));
     assert!(outcome(&counted).2.ends_with("group g: reading t/0\n"), "{counted:?}");
 
     // The command begins with a line of input, when its stdout has no reader any more.
     let mut gated = tokio::process::Command::new("sh");
-    gated.args(["-c", "read line && exec \"$0\" consume t -g g", env!("CARGO_BIN_EXE_mqctl")]);
+    gated.args(["-c", "read line && exec \"$0\" consume t -g g --auto-ack", env!("CARGO_BIN_EXE_mqctl")]);
     let mut unread = mqctl.spawn(&mut gated);
     unread.child.stdout = None;
     unread.write("\n").await;
@@ -116,7 +155,7 @@ async fn a_member_commits_exactly_what_it_has_printed() {
     full.args(["-c", "exec \"$0\" consume t -g g >/dev/full", env!("CARGO_BIN_EXE_mqctl")]);
     assert_eq!(mqctl.spawn(&mut full).finish().await.status.code(), Some(1));
 
-    let mut interrupted = mqctl.start("consume --pattern t.* -g g");
+    let mut interrupted = mqctl.start("consume --pattern t.* -g g --auto-ack");
     assert_eq!(interrupted.printed_until("d\n").await, "c\nd\n");
     interrupted.interrupt();
     assert!(interrupted.finish().await.status.success());
@@ -130,7 +169,10 @@ async fn a_member_passes_over_deleted_records_only_if_it_is_told_to_and_says_so(
         broker_after(&["topic create t", "produce t a b c", "consume t -g g -n 1", "topic trim t --to 2 -y"])
             .await;
     assert!(
-        mqctl.fails(1, "consume t -g g").await.contains("(OFFSET_OUT_OF_RANGE); choose where to continue")
+        mqctl
+            .fails(1, "consume t -g g --auto-ack")
+            .await
+            .contains("(OFFSET_OUT_OF_RANGE); choose where to continue")
     );
     let ran = mqctl.run("consume t -g g -n 1 --out-of-range start").await;
     assert_eq!(text(&ran.stdout), "c\n");
@@ -140,7 +182,7 @@ async fn a_member_passes_over_deleted_records_only_if_it_is_told_to_and_says_so(
 #[tokio::test]
 async fn a_static_member_that_was_killed_has_its_partitions_again_at_once() {
     let (mqctl, _broker) = broker_after(&["topic create t -p 2"]).await;
-    let line = "consume t -g g --instance-id one --session-timeout 10m";
+    let line = "consume t -g g --instance-id one --session-timeout 10m --auto-ack";
     mqctl.start(line).said_until("group g: reading t/0,1\n").await;
     assert!(
         !mqctl.start(line).said_until("group g: reading t/0,1\n").await.contains("waiting for partitions")
@@ -152,8 +194,12 @@ async fn a_member_says_why_it_can_get_no_records() {
     let (mqctl, _broker) = broker_after(&["topic create orders"]).await;
     assert!(mqctl.fails(2, "consume --pattern o.* -p 0").await.contains("cannot be used with"));
     mqctl.fails(2, "consume --pattern= -g g").await;
-    let mut first = mqctl.start("consume --pattern o* -g g --instance-id one --session-timeout 10m");
+    let mut first =
+        mqctl.start("consume --pattern o* -g g --instance-id one --session-timeout 10m --auto-ack");
     let said = first.said_until("waiting for partitions\n").await;
     assert!(said.contains("no topic's whole name matches the regular expression o* yet"), "{said}");
-    mqctl.start("consume orders -g g --instance-id one").said_until("each member needs its own\n").await;
+    mqctl
+        .start("consume orders -g g --instance-id one --auto-ack")
+        .said_until("each member needs its own\n")
+        .await;
 }

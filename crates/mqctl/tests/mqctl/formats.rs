@@ -131,7 +131,12 @@ fn json_tells_null_from_empty_and_text_from_bytes() {
     assert_eq!(headers, [None, Some(&[0, 0xff][..])]);
     assert_eq!((read[0].partition, read[0].timestamp_ms), (None, None));
     assert_eq!((read[1].value.as_deref(), read[1].key.as_deref()), (Some(&b""[..]), None));
-    assert_eq!((read[1].partition, read[1].timestamp_ms), (Some(2), None));
+    assert_eq!(
+        (read[1].partition, read[1].timestamp_ms),
+        (None, None),
+        "a copy only names where it was read"
+    );
+    assert_eq!(json(r#"{"partition":2,"key":"k","value":""}"#).expect("a record")[0].partition, Some(2));
 }
 
 #[test]

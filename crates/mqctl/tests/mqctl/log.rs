@@ -111,6 +111,6 @@ async fn dumped_records_are_those_that_a_consumer_gets_and_can_be_produced_again
     assert!(mqctl.fails(1, &format!("{dump}ypo")).await.contains("typo"));
 
     let (mqctl, _broker) = broker_after(&["topic create t -p 2", "produce t -p 1 first"]).await;
-    assert!(mqctl.run_with_input("produce t -f json", dumped).await.status.success());
+    assert!(mqctl.run_with_input("produce t -f json --keep-partitions", dumped).await.status.success());
     assert!(mqctl.ok("consume t -o start:end -f json").await.ends_with(&consumed));
 }

@@ -32,6 +32,7 @@ mod queues;
 mod saved_input;
 #[cfg(target_os = "linux")]
 mod search;
+mod settling;
 mod terminal;
 mod topics;
 mod transactions;

@@ -173,7 +173,7 @@ async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
         &json!({"log_start_offset": 10, "high_watermark": 21}),
     );
 
-    assert_eq!(mqctl.ok("consume t -g g1 -n 3 -f %v").await, "bcd");
+    assert_eq!(mqctl.ok("consume t -g g1 -n 3 --auto-ack -f %v").await, "bcd");
     kafka.state().batches.push(batch(21, "fg"));
     kafka.state().groups = vec![("g1", 12), ("g2", 22), ("g3", 18), ("g4", 17)];
     let second = mqctl.json(&kafka.mirror("t")).await;
@@ -197,7 +197,7 @@ async fn a_copy_that_an_older_version_has_renumbered_continues_with_a_warning() 
     assert_eq!(values(&mqctl, "t").await, "abcde");
     assert_eq!(groups(&first), ["g1 1 set", "g2 2 set", "g3 4 set", "g4 5 set", "g5 5 set_earlier"]);
 
-    assert_eq!(mqctl.ok("consume t -g g1 -n 3 -f %v").await, "bcd");
+    assert_eq!(mqctl.ok("consume t -g g1 -n 3 --auto-ack -f %v").await, "bcd");
     kafka.state().batches.push(batch(21, "fg"));
     kafka.state().groups = vec![("g1", 12), ("g2", 22), ("g3", 18), ("g4", 17)];
     let second = mqctl.json(&kafka.mirror("t")).await;

@@ -19,7 +19,7 @@ async fn client(mqctl: &Mqctl) -> Client {
 #[tokio::test(flavor = "multi_thread")]
 async fn consume_settles_what_it_has_printed_and_nothing_else() {
     let (mqctl, _broker) = broker_after(&["topic create t -p 1", "produce t a b c d e"]).await;
-    assert_eq!(mqctl.ok("consume t --queue g -n 2").await, "a\nb\n");
+    assert_eq!(mqctl.ok("consume t --queue g -n 2 --auto-ack").await, "a\nb\n");
     assert_eq!(mqctl.ok("consume t --queue g -n 1").await, "c\n");
     assert_eq!(mqctl.ok("consume t --queue other -n 1").await, "a\n");
     let unwritable = format!("{} consume t --queue g > /dev/full", env!("CARGO_BIN_EXE_mqctl"));
@@ -27,7 +27,7 @@ async fn consume_settles_what_it_has_printed_and_nothing_else() {
     assert_eq!(outcome(&failed).0, 1);
     assert_eq!(rows(&mqctl.ok("queue peek t g").await)[1..], ["0 3 ready 0 - d", "0 4 ready 0 - e"]);
 
-    let mut following = mqctl.start("consume t --queue g");
+    let mut following = mqctl.start("consume t --queue g --auto-ack");
     following.printed_until("e\n").await;
     following.interrupt();
     assert_eq!(outcome(&following.finish().await), (0, "", ""));
@@ -42,10 +42,10 @@ async fn a_worker_whose_stdout_is_blocked_leaves_its_prefetch_to_others() {
         broker_after(&["topic create t -p 1", "queue alter t g --set lock.ms=3600000"]).await;
     let lines = String::from_iter((0..600).map(|number| format!("{number:01000}\n")));
     assert_eq!(outcome(&mqctl.run_with_input("produce t", lines).await).0, 0);
-    let mut blocked = mqctl.start("consume t --queue g");
+    let mut blocked = mqctl.start("consume t --queue g --auto-ack");
     blocked.printed_until("0\n").await;
     // The pipe has 64 KiB, and the blocked worker keeps as much again.
-    assert_eq!(mqctl.ok("consume t --queue g -n 400").await.lines().count(), 400);
+    assert_eq!(mqctl.ok("consume t --queue g -n 400 --auto-ack").await.lines().count(), 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,7 +169,7 @@ async fn explain_says_why_records_were_discarded() {
 
     mqctl.ok("queue alter t g --unset length.max").await;
     mqctl.ok("queue redrive t g").await;
-    assert_eq!(mqctl.ok("consume t --queue g -n 2").await, "a\nb\n");
+    assert_eq!(mqctl.ok("consume t --queue g -n 2 --auto-ack").await, "a\nb\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,7 +24,7 @@ test("a queue shows its rates, and no spike after a leader change", async ({ pag
   await expect(tile(page, "Delivered")).toHaveText("0/s");
   await expect(tile(page, "Oldest record")).toHaveText(/^[\d.]+ m?s$/);
 
-  cluster.mqctl("consume jobs --queue workers -n 2000");
+  cluster.mqctl("consume jobs --queue workers -n 2000 --auto-ack");
   await Promise.all(RATES.slice(1).map((label) => expect(tile(page, label)).toHaveText(/^[1-9]\d+\/s$/)));
   for (const label of RATES) await expect(tile(page, label)).toHaveText("0/s");
 

@@ -44,7 +44,7 @@ test("an operator's day on three brokers with TLS and rules", async ({ page, clu
     await expect(page.getByRole("row", { name: /second.*mailbox full/ })).toBeVisible();
     await change(page, "Redrive 0/1");
     await expect(page.locator(".opens")).toHaveText(["0/0"]);
-    expect(cluster.mqctl("consume jobs --queue workers -n 1")).toBe("second\n");
+    expect(cluster.mqctl("consume jobs --queue workers -n 1 --auto-ack")).toBe("second\n");
   });
 
   await test.step("seek a group, and undo it", async () => {

@@ -1,11 +1,10 @@
-//! `mqctl consume -g`: prints records as a member of a group, and commits those that were written to stdout.
+//! `mqctl consume -g`: prints records or runs a command for each as a member of a group, and commits them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    ops::ControlFlow,
     pin::pin,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use mq_client::{
@@ -16,7 +15,13 @@ use mq_client::{
     },
 };
 
-use super::{printer::Printer, until_stopped};
+use super::{
+    Handler,
+    destination::Destination,
+    exec::{Executor, Outcome},
+    printer::Printer,
+    until_stopped,
+};
 use crate::{
     cli::{Consume, OutOfRange},
     exit::{Exit, usage},
@@ -25,6 +30,8 @@ use crate::{
     session::{ErrorWithHint, Session, WAIT_REPORT_DELAY},
 };
 
+/// The longest rebalance timeout that a broker accepts by default.
+const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const NOT_CLOSED: &str = "mqctl: ended before the last commit; the group may get the last records again";
 
 struct Member<'a> {
@@ -60,13 +67,14 @@ pub(super) fn options(args: &Consume) -> anyhow::Result<ConsumerOptions> {
     })
 }
 
-/// Prints records until the count is reached, a signal comes, or stdout is closed. Then commits and leaves the group.
+/// Handles records until the count is reached, a signal comes, or stdout is closed. Then commits and leaves the group.
 pub(super) async fn run(
     session: &Session,
     group: &str,
     args: &Consume,
-    options: ConsumerOptions,
+    mut options: ConsumerOptions,
     printer: &mut Printer,
+    handler: Handler,
 ) -> anyhow::Result<Exit> {
     // A group waits for topics that do not exist. On a command line, such a name is more likely a typing error.
     for topic in &args.topics {
@@ -78,12 +86,22 @@ pub(super) async fn run(
             session.say(&format!("no topic's whole name matches the regular expression {pattern} yet"));
         }
     }
-    let consumer = tokio::select! {
+    if let Handler::Exec(executor) = &handler {
+        options.rebalance_timeout = executor.run_time_max().min(REBALANCE_TIMEOUT_MAX);
+    }
+    let mut consumer = tokio::select! {
         joined = session.call(session.client.consumer(group, &args.topics, options)) => joined?,
         never = report_instance_in_use(session, group, args.member.instance_id.as_deref()) => match never {},
     };
+    if matches!(handler, Handler::Exec(_)) {
+        consumer = consumer.with_batches(1, Duration::ZERO);
+    }
+
     let mut member = Member { session, group, consumer, partitions: BTreeMap::new() };
-    let read = member.read(printer, args.count.is_some()).await;
+    let read = match handler {
+        Handler::Print(destination) => member.print_all(printer, &destination, args.count.is_some()).await,
+        Handler::Exec(executor) => member.execute_all(printer, executor).await,
+    };
     if let Err(error) = session.wait_for(member.consumer.close()).await {
         print_message(&format!(
             "mqctl: the last commit failed, so the group may receive the last records again: {error}"
@@ -94,20 +112,68 @@ pub(super) async fn run(
 }
 
 impl Member<'_> {
-    async fn read(&mut self, printer: &mut Printer, has_count: bool) -> anyhow::Result<Exit> {
+    /// Records count as processed once they have arrived at stdout. After an error, none of the last ones does.
+    async fn print_all(
+        &mut self,
+        printer: &mut Printer,
+        destination: &Destination,
+        has_count: bool,
+    ) -> anyhow::Result<Exit> {
         let mut stopped = pin!(until_stopped(self.session, has_count, NOT_CLOSED));
         loop {
-            let event = tokio::select! {
+            let fetched = tokio::select! {
                 biased;
                 exit = &mut stopped => return exit,
-                event = self.consumer.next_event() => event.map_err(with_hint)?,
+                fetched = self.next_records() => fetched?,
             };
-            match event {
-                ConsumerEvent::Records(fetched) => {
-                    if self.print(printer, fetched).await?.is_break() {
-                        return Ok(Exit::Ok);
-                    }
+            let named = fetched.topic_partition.unwrap_or_default();
+            let selected = printer.select(&fetched.records, None);
+            let flow = printer.print(self.session, &named, selected).await?;
+            if !selected.is_empty()
+                && let Some(exit) = destination.wait_for_arrival(self.session, &mut stopped).await?
+            {
+                return Ok(exit);
+            }
+
+            if let Some(unprinted) = fetched.records.get(selected.len()) {
+                self.consumer.seek(&named.topic, named.partition, unprinted.offset);
+            }
+            self.consumer.mark_processed();
+            if flow.is_break() {
+                return Ok(Exit::Ok);
+            }
+        }
+    }
+
+    /// Ends at the first command that fails, because committing a later record would skip the failed one.
+    async fn execute_all(&mut self, printer: &Printer, mut executor: Executor) -> anyhow::Result<Exit> {
+        executor.handle_signals(NOT_CLOSED)?;
+        let session = self.session;
+        loop {
+            let fetched = tokio::select! {
+                biased;
+                exit = executor.until_finished(session) => return Ok(exit),
+                fetched = self.next_records() => fetched?,
+            };
+            let named = fetched.topic_partition.unwrap_or_default();
+            assert!(fetched.records.len() <= 1, "the consumer returns one record at a time");
+
+            if let Some(record) = fetched.records.first() {
+                let outcome = executor.run(session, printer, &named, record, None).await?;
+                if !matches!(outcome, Outcome::Done) {
+                    session.say("the group resumes at that record; to skip it, use `mqctl group seek`");
+                    return Ok(Exit::Error);
                 }
+            }
+            self.consumer.mark_processed();
+        }
+    }
+
+    /// Waits for records, and reports the other events meanwhile. The future can be dropped at any time.
+    async fn next_records(&mut self) -> anyhow::Result<FetchedPartition> {
+        loop {
+            match self.consumer.next_event().await.map_err(with_hint)? {
+                ConsumerEvent::Records(fetched) => return Ok(fetched),
                 ConsumerEvent::Assigned(added) => self.report(added, &[]),
                 ConsumerEvent::Revoked(gone) => self.report(Vec::new(), &gone),
                 ConsumerEvent::Lost(gone) => {
@@ -123,22 +189,6 @@ impl Member<'_> {
                 ConsumerEvent::CommitFailed(error) => self.session.say(&format!("a commit failed: {error}")),
             }
         }
-    }
-
-    /// Prints and flushes records, which then count as processed. After an error none of them does.
-    async fn print(
-        &mut self,
-        printer: &mut Printer,
-        fetched: FetchedPartition,
-    ) -> anyhow::Result<ControlFlow<()>> {
-        let named = fetched.topic_partition.unwrap_or_default();
-        let selected = printer.select(&fetched.records, None);
-        let flow = printer.print(self.session, &named, selected).await?;
-        if let Some(unprinted) = fetched.records.get(selected.len()) {
-            self.consumer.seek(&named.topic, named.partition, unprinted.offset);
-        }
-        self.consumer.mark_processed();
-        Ok(flow)
     }
 
     /// Tells the user which partitions the member has after a change.

@@ -65,37 +65,53 @@ impl Printer {
         named: &TopicPartition,
         records: &[Record],
     ) -> anyhow::Result<ControlFlow<()>> {
-        let times = match self.format.as_ref().is_some_and(RecordFormat::has_append_time) {
-            true => append_times(session, named, records).await?,
-            false => Vec::new(),
-        };
+        let times = self.needed_append_times(session, named, records).await?;
         self.write(named, records, &times).context(NOT_PRINTED)
+    }
+
+    /// The bytes that a pipe would get for a record.
+    pub(super) async fn formatted(
+        &self,
+        session: &Session,
+        named: &TopicPartition,
+        record: &Record,
+    ) -> anyhow::Result<Vec<u8>> {
+        let times = self.needed_append_times(session, named, std::slice::from_ref(record)).await?;
+        let mut bytes = Vec::new();
+        write_record(&mut bytes, self.format.as_ref(), named, record, times.first().copied())?;
+        Ok(bytes)
+    }
+
+    /// The append times of the records; none if the format does not print them.
+    async fn needed_append_times(
+        &self,
+        session: &Session,
+        named: &TopicPartition,
+        records: &[Record],
+    ) -> anyhow::Result<Vec<i64>> {
+        if self.format.as_ref().is_some_and(RecordFormat::has_append_time) {
+            append_times(session, named, records).await
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     /// `appended_at_ms` has the append times of the records, if the format needs them.
     fn write(
         &mut self,
-        TopicPartition { topic, partition, .. }: &TopicPartition,
+        named: &TopicPartition,
         records: &[Record],
         appended_at_ms: &[i64],
     ) -> io::Result<ControlFlow<()>> {
         for (i, record) in records.iter().enumerate() {
-            match &self.format {
-                Some(format) => {
-                    let appended_at_ms = appended_at_ms.get(i).copied().unwrap_or(-1);
-                    let escaped = self.is_terminal.then(|| printable_record(record));
-                    let record = escaped.as_ref().unwrap_or(record);
-                    format.write(&mut self.out, topic, *partition, record, appended_at_ms)?;
-                }
-                None if self.is_terminal => {
-                    let line = serde_json::to_string(&json::Record::new(topic, *partition, record))?;
-                    writeln!(self.out, "{}", printable_json(&line))?;
-                }
-                None => {
-                    serde_json::to_writer(&mut self.out, &json::Record::new(topic, *partition, record))?;
-                    self.out.write_all(b"\n")?;
-                }
+            if self.is_terminal && self.format.is_none() {
+                let line = serde_json::to_string(&json::Record::new(&named.topic, named.partition, record))?;
+                writeln!(self.out, "{}", printable_json(&line))?;
+                continue;
             }
+            let escaped = self.is_terminal.then(|| printable_record(record));
+            let record = escaped.as_ref().unwrap_or(record);
+            write_record(&mut self.out, self.format.as_ref(), named, record, appended_at_ms.get(i).copied())?;
         }
         self.out.flush()?;
         let Some(remaining) = &mut self.remaining else { return Ok(ControlFlow::Continue(())) };
@@ -106,6 +122,21 @@ impl Printer {
     pub(super) fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+}
+
+/// Writes a record in a format, or else as JSON.
+fn write_record(
+    out: &mut impl Write,
+    format: Option<&RecordFormat>,
+    TopicPartition { topic, partition, .. }: &TopicPartition,
+    record: &Record,
+    appended_at_ms: Option<i64>,
+) -> io::Result<()> {
+    if let Some(format) = format {
+        return format.write(out, topic, *partition, record, appended_at_ms.unwrap_or(-1));
+    }
+    serde_json::to_writer(&mut *out, &json::Record::new(topic, *partition, record))?;
+    out.write_all(b"\n")
 }
 
 /// The append time of each record of one partition, in ms since the Unix epoch; -1 if the record was deleted meanwhile.
