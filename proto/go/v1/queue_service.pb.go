@@ -345,7 +345,7 @@ type Ack struct {
 	// With RELEASE, the time until the next delivery; with RENEW, how long the lock lasts from now on. Absent: as the
 	// queue's configs say.
 	DelayMs       *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // with REJECT; the dead letter keeps its first 200 characters
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
