@@ -140,7 +140,11 @@ impl Login {
             Ok(auth_bytes) => {
                 let left_ms = |at_ms: i64| at_ms.saturating_sub(mq_broker::wall_ms()).max(1);
                 let session_lifetime_ms = self.client.session().expires_at_ms().map_or(0, left_ms);
-                sasl_authenticate::Response { auth_bytes, session_lifetime_ms, ..Default::default() }
+                sasl_authenticate::Response {
+                    auth_bytes: Some(auth_bytes),
+                    session_lifetime_ms,
+                    ..Default::default()
+                }
             }
             Err(why) => {
                 self.phase = Phase::Failed(why.clone());

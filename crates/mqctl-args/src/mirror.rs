@@ -54,7 +54,10 @@ pub struct Mirror {
     /// Continue if Kafka has deleted records, or may have compacted away tombstones, before they were copied
     #[arg(long)]
     pub skip_deleted: bool,
-    /// Also copy later changes of topic configs, unless mq could then delete or reject more records; exit with 1 if
+    /// Do not exit with 1 although mq lacks this; separate several with commas
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', conflicts_with = "rollback")]
+    pub without: Vec<Omission>,
+    /// Copy later changes of all topic configs, and not only of retention, unless mq could then delete or reject more records; exit with 1 if
     /// configs still differ
     #[arg(long, conflicts_with = "rollback")]
     pub configs: bool,
@@ -78,6 +81,21 @@ pub struct Mirror {
     pub rollback_from: Option<Bootstrap>,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+/// What a mirror may be unable to copy, at the risk of records that are deleted or skipped in mq.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Omission {
+    /// Kafka's retention, where it is longer than mq's or cannot be read; the mirror then does not raise mq's
+    Retention,
+    /// The records that share groups have not settled
+    ShareGroups,
+    /// The offsets of groups that Kafka lists, but denies to this login
+    DeniedGroups,
+    /// The metadata of committed offsets
+    CommitMetadata,
+    /// The offsets that the records have in Kafka
+    OriginalOffsets,
 }
 
 fn bytes_per_second(text: &str) -> Result<NonZeroU64, &'static str> {

@@ -15,7 +15,8 @@ structs! {
     Response {
         error_code: ErrorCode;
         error_message: Option<String>;
-        auth_bytes: Bytes;
+        // Kafka never sends null, but some compatible servers do. Kafka's clients reject it, so the default is empty.
+        auth_bytes: Option<Bytes> = Some(Bytes::new());
         session_lifetime_ms: i64, versions 1..;
     }
 }

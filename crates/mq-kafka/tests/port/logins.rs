@@ -82,7 +82,7 @@ async fn step(client: &mut Client, version: i16, message: String) -> Option<Stri
             );
             return None;
         }
-        response.auth_bytes
+        response.auth_bytes.expect("mq never sends null")
     };
     String::from_utf8(answer.into()).ok()
 }

@@ -58,6 +58,9 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     }
     let missing = if args.follow || args.dry_run { Vec::new() } else { what_is_missing(&outcome) };
     missing.iter().for_each(|line| print_message(line));
+    if args.follow || args.dry_run {
+        outcome.omissions.iter().for_each(|line| print_message(&format!("warning: {line}")));
+    }
     print_problems(&summary.problems);
 
     let is_cut_short = outcome.is_interrupted && !args.follow;
@@ -147,7 +150,7 @@ fn first_error(outcome: Outcome) -> Option<anyhow::Error> {
 /// What a run that has come to its end could not copy. After the last run, clients must not move over without it.
 fn what_is_missing(outcome: &Outcome) -> Vec<String> {
     let partitions = outcome.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut lines = Vec::new();
+    let mut lines = outcome.omissions.clone();
     for Partition { topic, index, end_offset, is_held_back, groups, .. } in partitions {
         let name = &topic.name;
         if *is_held_back {

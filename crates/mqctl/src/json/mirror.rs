@@ -41,10 +41,13 @@ pub struct Topic {
     pub created: bool,
     pub configs_changed: Vec<String>,
     pub configs_left_out: Vec<String>,
-    /// The configs that `--configs` has changed in mq, or would change in a dry run.
+    /// The configs that the run has changed in mq, or would change in a dry run.
     pub configs_updated: Vec<String>,
     /// The configs that have other values in mq than in Kafka, although mq supports Kafka's.
     pub configs_differing: Vec<String>,
+    /// Those of `configs_differing` with which mq deletes records that Kafka keeps.
+    #[serde(skip)]
+    pub configs_keeping_less: Vec<String>,
     /// Why the configs could not be compared or updated.
     pub configs_error: Option<String>,
 }

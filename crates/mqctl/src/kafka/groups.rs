@@ -1,18 +1,20 @@
 //! Reads the committed offsets of all groups of a Kafka cluster.
 //!
 //! Kafka lists every group to a user who may describe the cluster, including those whose offsets it denies to that user. An
-//! error for one group, or for one of its topics, is therefore recorded and leaves the other offsets intact.
+//! error for one group, or for one of its topics, is therefore recorded and leaves the other offsets intact. So does a
+//! coordinator that stays down.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
     time::Duration,
 };
 
-use mq_kafka_wire::{ErrorCode, list_groups, offset_fetch};
+use mq_kafka_wire::{ErrorCode, describe_share_group_offsets as share_offsets, list_groups, offset_fetch};
 use tokio::time::Instant;
 
-use super::{Kafka, KafkaError, Selection, Topic, check, topics::OFFSETS_TOPIC};
+use super::{Kafka, KafkaError, Selection, Topic, check, only, topics::OFFSETS_TOPIC};
 
 /// The pause before a denied group is requested again. Kafka writes each denial to its audit log.
 const DENIED_GROUP_PAUSE: Duration = Duration::from_secs(300);
@@ -25,11 +27,23 @@ pub(crate) struct Groups {
     /// The committed offsets: by topic and partition, then by group.
     pub(crate) commits: BTreeMap<(String, i32), BTreeMap<String, Commit>>,
     /// Share groups have a state for each record, and no committed offsets.
-    pub(crate) share_groups: Vec<String>,
+    pub(crate) share_groups: BTreeMap<String, Result<Vec<SharePosition>, KafkaError>>,
     /// The groups that the user may not describe. On a shared cluster, most of them belong to others.
     pub(crate) denied: BTreeSet<String>,
     /// Why any other group lacks some or all of its offsets in `commits`.
     pub(crate) failures: BTreeMap<String, KafkaError>,
+    /// Why some groups may not have been listed at all.
+    pub(crate) listing_error: Option<KafkaError>,
+}
+
+/// How far a share group has come in one partition.
+pub(crate) struct SharePosition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// The oldest offset that is not settled.
+    pub(crate) start_offset: i64,
+    /// How many records are not settled; `None` before Kafka 4.2.
+    pub(crate) lag: Option<i64>,
 }
 
 impl Groups {
@@ -38,19 +52,21 @@ impl Groups {
         self.denied.contains(group) || self.failures.contains_key(group)
     }
 
-    /// Adds a group's offsets in these topics, which are sorted. Only an error that may pass is returned.
-    fn add(
-        &mut self,
-        group: &str,
-        response: offset_fetch::Response,
-        topics: &[Topic],
-    ) -> Result<(), KafkaError> {
+    /// A failure that another attempt may not have.
+    pub(crate) fn outage(&self) -> Option<&KafkaError> {
+        let of_share_groups = self.share_groups.values().filter_map(|positions| positions.as_ref().err());
+        let mut all = self.listing_error.iter().chain(self.failures.values()).chain(of_share_groups);
+        all.find(|error| matches!(error, KafkaError::Retriable(_)))
+    }
+
+    /// Adds a group's offsets in these topics, which are sorted.
+    fn add(&mut self, group: &str, response: offset_fetch::Response, topics: &[Topic]) {
         match response.error_code {
             ErrorCode::NONE => {}
-            ErrorCode::GROUP_ID_NOT_FOUND => return Ok(()), // deleted meanwhile
+            ErrorCode::GROUP_ID_NOT_FOUND => return, // deleted meanwhile
             ErrorCode::GROUP_AUTHORIZATION_FAILED => {
                 self.denied.insert(group.to_owned());
-                return Ok(());
+                return;
             }
             code => return self.note_failure(group, code, &format!("the group {group:?}")),
         }
@@ -70,22 +86,18 @@ impl Groups {
                     }
                     ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
                     code if is_selected => {
-                        self.note_failure(group, code, &format!("the group {group:?} in {}", topic.name))?;
+                        self.note_failure(group, code, &format!("the group {group:?} in {}", topic.name));
                     }
                     _ => {}
                 }
             }
         }
-        Ok(())
     }
 
-    fn note_failure(&mut self, group: &str, code: ErrorCode, subject: &str) -> Result<(), KafkaError> {
-        match check(code, subject) {
-            Ok(()) => {}
-            Err(error @ KafkaError::Retriable(_)) => return Err(error),
-            Err(error) => drop(self.failures.insert(group.to_owned(), error)),
+    fn note_failure(&mut self, group: &str, code: ErrorCode, subject: &str) {
+        if let Err(error) = check(code, subject) {
+            self.failures.insert(group.to_owned(), error);
         }
-        Ok(())
     }
 }
 
@@ -103,23 +115,43 @@ impl Kafka {
             .await
     }
 
-    /// A broker lists only the groups that it coordinates, and nobody reports those whose coordinator is missing or has moved.
+    /// If a failure outlasts the retries, returns what the last attempt has read, which records that failure.
     async fn read_groups(&self) -> Result<Groups, KafkaError> {
         self.groups_denied_at.borrow_mut().retain(|_, denied_at| denied_at.elapsed() < DENIED_GROUP_PAUSE);
-        self.retry(async || {
-            let (mut groups, coordinators) = (Groups::default(), self.coordinators());
-            for broker in self.brokers() {
-                self.add_groups(&broker, &mut groups).await?;
+        let last_read = RefCell::default();
+        let outcome = self.retry(async || {
+            let groups = self.try_groups().await?;
+            let error = groups.outage().cloned();
+            last_read.replace(groups);
+            error.map_or(Ok(()), Err)
+        });
+        match outcome.await {
+            Ok(()) | Err(KafkaError::Retriable(_)) => Ok(last_read.take()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A broker lists only the groups that it coordinates, and nobody reports those whose coordinator is missing or has moved.
+    /// Errors that may pass are recorded in the result.
+    async fn try_groups(&self) -> Result<Groups, KafkaError> {
+        let (mut groups, coordinators) = (Groups::default(), self.coordinators());
+        let mut outcomes = Vec::new();
+        for broker in self.brokers() {
+            outcomes.push(self.add_groups(&broker, &mut groups).await);
+        }
+        outcomes.push(self.refresh().await);
+        if coordinators != self.coordinators() || coordinators.iter().any(|(leader, _)| *leader < 0) {
+            let problem = format!("a partition of {OFFSETS_TOPIC} has no stable leader");
+            outcomes.push(Err(KafkaError::Retriable(problem)));
+        }
+
+        for error in outcomes.into_iter().filter_map(Result::err) {
+            if !matches!(error, KafkaError::Retriable(_)) {
+                return Err(error);
             }
-            self.refresh().await?;
-            match coordinators == self.coordinators() && coordinators.iter().all(|(leader, _)| *leader >= 0) {
-                true => Ok(groups),
-                false => {
-                    Err(KafkaError::Retriable(format!("a partition of {OFFSETS_TOPIC} has no stable leader")))
-                }
-            }
-        })
-        .await
+            groups.listing_error.get_or_insert(error);
+        }
+        Ok(groups)
     }
 
     /// Adds the groups that one broker coordinates.
@@ -131,22 +163,37 @@ impl Kafka {
         let mut request =
             offset_fetch::Request { topics: self.partitions_to_ask(&topics), ..Default::default() };
         for list_groups::ListedGroup { group_id: group, protocol_type, .. } in listed.groups {
-            if protocol_type == SHARE {
-                groups.share_groups.push(group);
-                continue;
-            }
             if self.groups_denied_at.borrow().contains_key(&group) {
                 groups.denied.insert(group);
                 continue;
             }
 
-            request.group_id.clone_from(&group);
-            groups.add(&group, self.call(broker, 7, &request).await?, &topics)?;
+            if protocol_type == SHARE {
+                self.add_share_group(broker, &group, &topics, groups).await;
+            } else {
+                request.group_id.clone_from(&group);
+                groups.add(&group, self.call(broker, 7, &request).await?, &topics);
+            }
             if groups.denied.contains(&group) {
                 self.groups_denied_at.borrow_mut().insert(group, Instant::now());
             }
         }
         Ok(())
+    }
+
+    /// Adds the positions of a share group in these topics, which are sorted.
+    async fn add_share_group(&self, broker: &str, group: &str, topics: &[Topic], groups: &mut Groups) {
+        let asked = share_offsets::RequestGroup { group_id: group.to_owned(), topics: None };
+        let response = self.call(broker, 1, &share_offsets::Request { groups: vec![asked] }).await;
+        let positions = match response.and_then(|response| only(response.groups)) {
+            Ok(found) if found.error_code == ErrorCode::GROUP_ID_NOT_FOUND => return, // deleted meanwhile
+            Ok(found) if found.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+                groups.denied.insert(group.to_owned());
+                return;
+            }
+            found => found.and_then(|found| share_positions(found, topics)),
+        };
+        groups.share_groups.insert(group.to_owned(), positions);
     }
 
     /// `None`: all partitions in which a group has offsets.
@@ -163,4 +210,32 @@ impl Kafka {
         });
         Some(asked.collect())
     }
+}
+
+fn share_positions(
+    group: share_offsets::ResponseGroup,
+    topics: &[Topic],
+) -> Result<Vec<SharePosition>, KafkaError> {
+    let subject = format!("the share group {:?}", group.group_id);
+    check(group.error_code, &subject)?;
+
+    let mut positions = Vec::new();
+    for topic in group.topics {
+        if topics.binary_search_by_key(&&topic.topic_name, |selected| &selected.name).is_err() {
+            continue;
+        }
+        for found in topic.partitions {
+            check(found.error_code, &subject)?;
+            // A group that has never read the partition has no position in it.
+            if found.start_offset >= 0 {
+                positions.push(SharePosition {
+                    topic: topic.topic_name.clone(),
+                    partition: found.partition_index,
+                    start_offset: found.start_offset,
+                    lag: (found.lag >= 0).then_some(found.lag),
+                });
+            }
+        }
+    }
+    Ok(positions)
 }

@@ -101,7 +101,7 @@ impl Exchange<'_> {
             );
         }
         self.lifetime_ms = response.session_lifetime_ms;
-        Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
+        Ok(String::from_utf8_lossy(&response.auth_bytes.unwrap_or_default()).into_owned())
     }
 
     async fn scram(&mut self, name: &str, hash: Hash, user: &str, password: &str) -> Result<(), KafkaError> {

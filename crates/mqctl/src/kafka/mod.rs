@@ -27,7 +27,7 @@ use tokio::time::Instant;
 pub use self::chunk::Chunk;
 pub(crate) use self::{
     acls::acl_text,
-    groups::{Commit, Groups},
+    groups::{Commit, Groups, SharePosition},
     login::{Login, Security},
     partitions::Bound,
     topics::{Selection, Topic},

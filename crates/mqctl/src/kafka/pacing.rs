@@ -12,8 +12,8 @@ use std::{
 };
 
 use mq_kafka_wire::{
-    describe_acls, describe_configs, fetch, list_groups, list_offsets, metadata, offset_fetch,
-    offset_for_leader_epoch,
+    describe_acls, describe_configs, describe_share_group_offsets, fetch, list_groups, list_offsets,
+    metadata, offset_fetch, offset_for_leader_epoch,
 };
 use tokio::{
     sync::{Mutex, Notify},
@@ -46,6 +46,7 @@ macro_rules! throttling {
 throttling!(
     describe_acls,
     describe_configs,
+    describe_share_group_offsets,
     fetch,
     list_groups,
     list_offsets,

@@ -1,8 +1,9 @@
 //! Compares the configs of an existing copy with Kafka's, and copies changes on request.
 //!
 //! A difference may be a later change in Kafka or a decision of mq's operator, and the mirror cannot tell which. So it reports
-//! every difference, and overwrites a value only with `--configs`. Even then it never lets mq delete or reject more records:
-//! a team may well shorten the retention in Kafka because mq now has the history.
+//! every difference, and by default overwrites only a value with which mq would delete records that Kafka keeps. Even with
+//! `--configs`, it never lets mq delete or reject more records: a team may well shorten the retention in Kafka because mq now
+//! has the history.
 
 use std::collections::BTreeMap;
 
@@ -31,11 +32,19 @@ pub(super) enum OnChange {
     Copy,
 }
 
+/// What becomes of each kind of change.
+#[derive(Clone, Copy)]
+pub(super) struct Policy {
+    /// A change with which Kafka keeps records that mq would delete.
+    pub(super) longer_retention: OnChange,
+    pub(super) others: OnChange,
+}
+
 /// Replaces what the summary says about configs, except that `configs_updated` accumulates.
 pub(super) async fn reconcile(
     client: &Client,
     configs: &[Config],
-    on_change: OnChange,
+    policy: Policy,
     summary: &mut Summary,
 ) -> anyhow::Result<()> {
     let topic = summary.name.clone();
@@ -49,6 +58,7 @@ pub(super) async fn reconcile(
     summary.configs_changed.clear();
     summary.configs_left_out.clear();
     summary.configs_differing.clear();
+    summary.configs_keeping_less.clear();
     for config @ Config { key, value, .. } in configs {
         let present = in_mq.get(key).map_or(UNSET, String::as_str);
         // An override that was deleted in Kafka is still set on the copy.
@@ -66,18 +76,28 @@ pub(super) async fn reconcile(
             continue;
         }
 
-        let difference = format!("{key}={value} in Kafka, {present} in mq");
-        if on_change == OnChange::Report || may_lose_records(key, present, &wanted) {
-            summary.configs_differing.push(difference);
-            continue;
-        }
-        match client.alter_configs(alteration(&topic, key, &wanted, on_change == OnChange::Preview)).await {
-            Ok(_) => summary.configs_updated.push(format!("{key}={wanted}")),
-            Err(error) if matches!(error.reason(), ErrorReason::Forbidden | ErrorReason::InvalidRequest) => {
-                summary.configs_differing.push(format!("{difference} ({error})"));
+        let keeps_less = key != MAX_MESSAGE_BYTES && may_lose_records(key, &wanted, present);
+        let on_change = if keeps_less { policy.longer_retention } else { policy.others };
+        let mut difference = format!("{key}={value} in Kafka, {present} in mq");
+        if on_change != OnChange::Report && !may_lose_records(key, present, &wanted) {
+            match client.alter_configs(alteration(&topic, key, &wanted, on_change == OnChange::Preview)).await
+            {
+                Ok(_) => {
+                    summary.configs_updated.push(format!("{key}={wanted}"));
+                    continue;
+                }
+                Err(error)
+                    if matches!(error.reason(), ErrorReason::Forbidden | ErrorReason::InvalidRequest) =>
+                {
+                    difference = format!("{difference} ({error})");
+                }
+                Err(error) => return Err(error).with_context(|| format!("could not set {key}")),
             }
-            Err(error) => return Err(error).with_context(|| format!("could not set {key}")),
         }
+        if keeps_less {
+            summary.configs_keeping_less.push(difference.clone());
+        }
+        summary.configs_differing.push(difference);
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ pub(super) fn left_in_kafka(kafka: &Kafka, args: &Mirror, groups: &Groups) -> Ve
     }
     let internal = kafka.internal_topics();
     lines.extend(named("the internal topics", internal.iter().filter(|name| !args.topics.contains(name))));
-    lines.extend(named("the progress of the share groups", &groups.share_groups));
+    lines.extend(named("the progress of the share groups", groups.share_groups.keys()));
     lines.extend(denied_groups(groups));
     lines
 }
@@ -42,7 +42,7 @@ pub(super) fn left_by_copies(topics: &[TopicCopy]) -> impl Iterator<Item = Strin
     lines.into_iter().flatten()
 }
 
-fn named<'a>(what: &str, names: impl IntoIterator<Item = &'a String>) -> Option<String> {
+pub(super) fn named<'a>(what: &str, names: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let names = BTreeSet::from_iter(names);
     let mut shown =
         Vec::from_iter(names.iter().take(NAMES_MAX_COUNT).map(|name| name.escape_debug().to_string()));

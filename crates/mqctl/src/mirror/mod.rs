@@ -12,6 +12,7 @@ mod destination;
 mod groups;
 mod left_behind;
 mod losses;
+mod omissions;
 mod partition;
 mod progress;
 mod rollback;

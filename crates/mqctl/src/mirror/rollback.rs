@@ -144,6 +144,9 @@ async fn find_missing_offsets(
     cutover: &Cutover,
 ) -> anyhow::Result<MissingOffsets> {
     let in_kafka = kafka.groups().await.context("could not read Kafka's groups")?;
+    if let Some(error) = in_kafka.outage() {
+        return Err(error.clone()).context("could not read all of Kafka's groups");
+    }
     let partition_counts =
         BTreeMap::from_iter(kafka.topics().into_iter().map(|topic| (topic.name, topic.partition_count)));
     let listed = client.list_groups(v1::ListGroupsRequest::default()).await?;

@@ -16,6 +16,7 @@ use super::{
     acls::{copy_acls, follow_acls},
     copier::{Copier, TopicCopy},
     left_behind::{denied_groups, left_by_copies, left_in_kafka},
+    omissions::omissions,
 };
 use crate::{
     cli::mirror::Mirror,
@@ -40,6 +41,8 @@ pub(crate) struct Outcome {
     /// `None`: ACLs were not requested, or the run was interrupted.
     pub(crate) acls: Option<anyhow::Result<Acls>>,
     pub(crate) not_copied: Vec<String>,
+    /// What mq lacks although the operator has not accepted that, with the remedies.
+    pub(crate) omissions: Vec<String>,
     pub(crate) is_interrupted: bool,
 }
 
@@ -96,6 +99,7 @@ pub(crate) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Outc
         }
     }
     Ok(Outcome {
+        omissions: omissions(args, &last_read, &topics),
         topics,
         group_errors,
         denied_groups: last_read.denied.iter().cloned().collect(),
@@ -131,8 +135,8 @@ async fn missing_topics(copier: &Copier<'_>) -> anyhow::Result<BTreeMap<String, 
     Ok(missing)
 }
 
-/// A denied group usually belongs to another team, and is no error. It is one if mq has offsets of the group in the mirrored
-/// topics, because its consumers would resume at offsets that are no longer updated.
+/// A denied group usually belongs to another team, so the operator may go without it. It is always an error if mq has offsets
+/// of the group in the mirrored topics, because its consumers would resume at offsets that are no longer updated.
 async fn outdated_groups(
     client: &Client,
     groups: &Groups,
@@ -172,15 +176,17 @@ struct GroupReader<'a> {
 impl GroupReader<'_> {
     async fn read(&self) {
         let Copier { args, kafka, passes, .. } = self.copier;
-        let outcome = kafka.groups().await.map(|groups| {
+        let outcome = kafka.groups().await.and_then(|groups| {
             // One of the denied groups may be the operator's own, so `--quiet` does not hide them.
             if let Some(line) = denied_groups(&groups) {
                 self.copier.progress.warn_once(&format!("not copied: {line}"));
             }
             say_not_copied(self.copier, &left_in_kafka(kafka, args, &groups));
+            let listing_error = groups.listing_error.clone();
             passes.send_replace(groups);
+            listing_error.map_or(Ok(()), Err)
         });
-        self.error.replace(outcome.context("could not read Kafka's groups").err());
+        self.error.replace(outcome.context("could not read all of Kafka's groups").err());
     }
 
     async fn follow(&self) -> Infallible {

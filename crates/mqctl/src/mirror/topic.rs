@@ -12,11 +12,11 @@ use mq_types::TopicId;
 
 use super::{
     Destination, Partition, Target,
-    config_changes::{OnChange, reconcile},
+    config_changes::{OnChange, Policy, reconcile},
     configs::{self, LOG_APPEND_TIME, TIMESTAMP_TYPE},
 };
 use crate::{
-    cli::mirror::Mirror,
+    cli::mirror::{Mirror, Omission},
     json::mirror::Topic as Summary,
     kafka::{Config, Kafka, KafkaError, Topic},
 };
@@ -30,7 +30,7 @@ pub(super) struct Prepared {
 
 /// Notices changes of a topic's configs in Kafka.
 pub(super) struct ConfigWatch {
-    on_change: OnChange,
+    policy: Policy,
     /// Kafka's configs at the last successful comparison. mq is asked again only when they change.
     compared: Option<Vec<Config>>,
     /// Shared with the partitions, since a topic can become compacted while it is copied.
@@ -54,7 +54,7 @@ impl ConfigWatch {
                 }
                 // A comparison that is cancelled or fails midway leaves the earlier findings in place.
                 let mut compared = summary.clone();
-                Box::pin(reconcile(client, &configs, self.on_change, &mut compared)).await?;
+                Box::pin(reconcile(client, &configs, self.policy, &mut compared)).await?;
                 *summary = compared;
                 self.compared = Some(configs);
             }
@@ -123,19 +123,27 @@ pub(super) async fn prepare(
     let partitions = partitions.collect();
 
     // A topic of the same name that somebody else has filled is not the mirror's to alter.
-    let may_alter = args.configs && !args.verify && (summary.created || target(0).resume().await.is_ok());
-    let on_change = match (may_alter, dry_run) {
-        (false, _) => OnChange::Report,
-        (true, true) => OnChange::Preview,
-        (true, false) => OnChange::Copy,
-    };
-    let mut config_watch = ConfigWatch { on_change, compared: None, tombstone_retention_ms };
+    let may_alter = !args.verify && (summary.created || target(0).resume().await.is_ok());
+    let policy = policy(args, may_alter);
+    let mut config_watch = ConfigWatch { policy, compared: None, tombstone_retention_ms };
     if summary.created {
         config_watch.compared = configs.ok();
     } else {
         config_watch.update(client, configs, &mut summary).await;
     }
     Ok(Prepared { summary, partitions, config_watch })
+}
+
+fn policy(args: &Mirror, may_alter: bool) -> Policy {
+    let on_change = |is_wanted: bool| match (may_alter && is_wanted, args.dry_run) {
+        (false, _) => OnChange::Report,
+        (true, true) => OnChange::Preview,
+        (true, false) => OnChange::Copy,
+    };
+    Policy {
+        longer_retention: on_change(!args.without.contains(&Omission::Retention)),
+        others: on_change(args.configs),
+    }
 }
 
 /// Follows Kafka's number of partitions, but only in a topic that the mirror has written before.

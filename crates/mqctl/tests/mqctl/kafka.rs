@@ -10,8 +10,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use mq_kafka_wire::{
     ErrorCode, Frame, Records, Request, RequestHeader, Uuid, api_versions, describe_acls, describe_configs,
-    fetch, list_groups, list_offsets, metadata, offset_fetch, offset_for_leader_epoch as epochs,
-    read_request, sasl_authenticate, sasl_handshake, write_response,
+    describe_share_group_offsets as share_offsets, fetch, list_groups, list_offsets, metadata, offset_fetch,
+    offset_for_leader_epoch as epochs, read_request, sasl_authenticate, sasl_handshake, write_response,
 };
 use mq_types::{
     Batch, Compression, Offset, Term,
@@ -170,7 +170,8 @@ impl State {
             sasl_handshake::KEY => respond(&header, frame, |_: sasl_handshake::Request| Default::default()),
             sasl_authenticate::KEY => respond(&header, frame, |request: sasl_authenticate::Request| {
                 self.seen.logins.push(request.auth_bytes);
-                Default::default()
+                // As some compatible servers answer.
+                sasl_authenticate::Response { auth_bytes: None, ..Default::default() }
             }),
             metadata::KEY => respond(&header, frame, |request: metadata::Request| {
                 self.seen
@@ -191,6 +192,7 @@ impl State {
             offset_fetch::KEY => {
                 respond(&header, frame, |request: offset_fetch::Request| self.offset_fetch(&request))
             }
+            share_offsets::KEY => respond(&header, frame, |_: share_offsets::Request| self.share_offsets()),
             epochs::KEY => respond(&header, frame, |_: epochs::Request| {
                 let partitions = vec![epochs::EpochEndOffset {
                     end_offset: self.epoch_end.unwrap_or(self.end()),
@@ -323,6 +325,22 @@ impl State {
         }
     }
 
+    /// The position of the group "shared".
+    fn share_offsets(&self) -> share_offsets::Response {
+        let start_offset =
+            self.groups.iter().find(|(group, _)| *group == "shared").map_or(-1, |found| found.1);
+        let errors = self.group_errors.iter().find(|(group, ..)| *group == "shared");
+        let partitions = vec![share_offsets::ResponsePartition { start_offset, ..Default::default() }];
+        let topic =
+            share_offsets::ResponseTopic { topic_name: "t".to_owned(), partitions, ..Default::default() };
+        let group = share_offsets::ResponseGroup {
+            topics: vec![topic],
+            error_code: errors.copied().unwrap_or_default().1,
+            ..Default::default()
+        };
+        share_offsets::Response { groups: vec![group], ..Default::default() }
+    }
+
     fn offset_fetch(&mut self, request: &offset_fetch::Request) -> offset_fetch::Response {
         self.seen.add_topics(request.topics.as_ref().map(|topics| topics.iter().map(|it| it.name.clone())));
         let errors = self.group_errors.iter().find(|(group, ..)| request.group_id == *group);
@@ -331,7 +349,7 @@ impl State {
         let partitions = found.map(|&(_, committed_offset)| offset_fetch::OffsetFetchResponsePartition {
             committed_offset,
             error_code: partition_error,
-            metadata: Some(if request.group_id == "noting" { "note" } else { "" }.to_owned()),
+            metadata: Some(if request.group_id.starts_with("noting") { "note" } else { "" }.to_owned()),
             ..Default::default()
         });
         let topic =
@@ -354,6 +372,7 @@ fn versions() -> api_versions::Response {
         (list_groups::KEY, 4),
         (offset_fetch::KEY, 7),
         (epochs::KEY, 4),
+        (share_offsets::KEY, 0),
         (describe_acls::KEY, 3),
         (sasl_handshake::KEY, 1),
         (sasl_authenticate::KEY, 2),

@@ -2,6 +2,7 @@
 
 mod acls;
 mod configs;
+mod omissions;
 mod problems;
 mod rollback;
 mod shared_cluster;
@@ -192,7 +193,8 @@ async fn a_copy_that_an_older_version_has_renumbered_continues_with_a_warning() 
     assert!(mqctl.says(&kafka.mirror("-q --dry-run")).await.contains("will skip records or lose state"));
     assert!(mqctl.fails(1, &kafka.mirror("--verify")).await.contains("cannot be verified"));
 
-    let first = mqctl.json(&kafka.mirror("")).await;
+    let first = mqctl.json(&kafka.mirror("--without original-offsets")).await;
+    assert!(mqctl.fails(1, &kafka.mirror("")).await.contains("--without original-offsets"));
     assert_eq!(first["partitions"][0]["offsets_preserved"], false);
     assert_eq!(values(&mqctl, "t").await, "abcde");
     assert_eq!(groups(&first), ["g1 1 set", "g2 2 set", "g3 4 set", "g4 5 set", "g5 5 set_earlier"]);
@@ -200,7 +202,7 @@ async fn a_copy_that_an_older_version_has_renumbered_continues_with_a_warning() 
     assert_eq!(mqctl.ok("consume t -g g1 -n 3 --auto-ack -f %v").await, "bcd");
     kafka.state().batches.push(batch(21, "fg"));
     kafka.state().groups = vec![("g1", 12), ("g2", 22), ("g3", 18), ("g4", 17)];
-    let second = mqctl.json(&kafka.mirror("t")).await;
+    let second = mqctl.json(&kafka.mirror("t --without original-offsets")).await;
     assert_eq!(values(&mqctl, "t").await, "abcdefg");
     assert_eq!(groups(&second), ["g1 4 moved_in_mq", "g2 6 set", "g3 4 unchanged", "g4 3 set"]);
 }
@@ -214,16 +216,17 @@ async fn a_group_skips_nothing_if_kafka_has_removed_records_since_they_were_copi
     renumbering.write(&begun).await.unwrap();
     renumbering.save().await.unwrap();
     let kafka = Kafka::start(State { batches, ..State::default() }).await;
-    mqctl.ok(&kafka.mirror("")).await;
+    let mirror = kafka.mirror("--without original-offsets");
+    mqctl.ok(&mirror).await;
     assert_eq!(values(&mqctl, "t").await, "abcdefg");
 
     kafka.state().batches.remove(2);
     kafka.state().groups = vec![("g1", 1), ("g2", 3), ("g3", 6)];
-    assert_eq!(groups(&mqctl.json(&kafka.mirror("")).await), ["g1 1 set", "g2 2 set", "g3 3 set"]);
+    assert_eq!(groups(&mqctl.json(&mirror).await), ["g1 1 set", "g2 2 set", "g3 3 set"]);
 
     kafka.state().log_start = 20;
     kafka.state().groups = vec![("g4", 6)];
-    assert_eq!(groups(&mqctl.json(&kafka.mirror("")).await), ["g4 0 set_earlier"]);
+    assert_eq!(groups(&mqctl.json(&mirror).await), ["g4 0 set_earlier"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

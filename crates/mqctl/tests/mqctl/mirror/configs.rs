@@ -30,9 +30,12 @@ async fn a_change_is_reported_by_every_run_and_copied_on_request() {
         "compression.type=producer in Kafka, zstd in mq"
     ]);
     for options in ["", "--verify", "--dry-run"] {
-        assert_eq!(mqctl.json(&kafka.mirror(options)).await["topics"][0]["configs_differing"], differing);
+        assert_eq!(
+            mqctl.json(&kafka.mirror(&format!("{options} --without retention"))).await["topics"][0]["configs_differing"],
+            differing
+        );
     }
-    assert!(mqctl.says(&kafka.mirror("-q")).await.contains("retention.ms=-1 in Kafka"));
+    assert!(mqctl.says(&kafka.mirror("-q --without retention")).await.contains("retention.ms=-1 in Kafka"));
     mqctl.fails(1, &kafka.mirror("--verify --configs")).await;
     mqctl.ok(&kafka.mirror("--dry-run --configs")).await;
     assert_eq!(configs(&mqctl).await["retention.ms"], "3600000");
@@ -93,9 +96,12 @@ async fn denied_configs_prevent_only_the_creation_of_a_topic() {
     assert_eq!(mqctl.json("topic list").await, json!([]));
 
     mqctl.ok("topic create t -p 1").await;
-    assert!(mqctl.says(&kafka.mirror("-q")).await.contains("could not compare the configs"));
+    assert!(mqctl.fails(1, &kafka.mirror("")).await.contains("mq may delete records that Kafka keeps"));
+    assert!(
+        mqctl.says(&kafka.mirror("-q --without retention")).await.contains("could not compare the configs")
+    );
     assert_eq!(values(&mqctl, "t").await, "a");
-    mqctl.fails(1, &kafka.mirror("--configs")).await;
+    mqctl.fails(1, &kafka.mirror("--configs --without retention")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,14 +46,20 @@ async fn an_error_of_one_group_affects_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_denied_group_fails_the_run_only_if_its_offsets_in_mq_become_outdated() {
+async fn a_denied_group_may_be_left_out_unless_its_offsets_in_mq_become_outdated() {
     let (mqctl, _broker) = broker_after(&[]).await;
     let kafka = Kafka::start(with_groups()).await;
     kafka.state().group_errors = vec![("b", GROUP_DENIED, ErrorCode::NONE)];
-    assert!(mqctl.says(&kafka.mirror("-q")).await.contains("may not describe, of the groups b"));
+    assert!(mqctl.fails(1, &kafka.mirror("")).await.contains("--without denied-groups"));
+    assert!(
+        mqctl
+            .says(&kafka.mirror("-q --without denied-groups"))
+            .await
+            .contains("may not describe, of the groups b")
+    );
 
     kafka.state().group_errors = vec![("c", GROUP_DENIED, ErrorCode::NONE)];
-    let report = report(&mqctl, &kafka.mirror(""), 1).await;
+    let report = report(&mqctl, &kafka.mirror("--without denied-groups"), 1).await;
     assert_eq!(groups(&report), ["a 1 unchanged", "b 2 set"]);
     assert!(report["error"].to_string().contains("may be outdated"), "{report}");
 }
