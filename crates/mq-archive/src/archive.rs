@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <archive id>/identity
+//! <archive id>/fence
 //! <archive id>/claims/<token>
 //! <archive id>/claims/promoted.<time>.<fence or warn>.<archive id of the promoted standby>
 //! <archive id>/logs/<quorum>/<term>-<number>-<salt>
@@ -241,7 +242,12 @@ impl Archive {
         format!("{}/claims/promoted.{at_ms}.{effect}.{archive_id}", self.id)
     }
 
-    fn parse_notice_key(&self, key: &str) -> Option<Successor> {
+    /// The object that has the key of the last notice that fences.
+    pub(crate) fn fence_key(&self) -> String {
+        self.key("fence")
+    }
+
+    pub(crate) fn parse_notice_key(&self, key: &str) -> Option<Successor> {
         let mut parts = key.rsplit('/').next()?.splitn(4, '.').skip(1);
         let at_ms = parts.next()?.parse().ok()?;
         let fences = parts.next()? == "fence";

@@ -8,7 +8,8 @@ use crate::status::restore_job;
 use crate::{
     Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore, succession,
 };
-use futures::future::{Either, join4, select};
+use futures::future::{Either, join5, select};
+use mq_model::archive::FAILOVER;
 use mq_model::image::{Catalog, Image};
 use mq_types::Backoff;
 use mq_types::store::Store;
@@ -24,6 +25,12 @@ const RETRY_BACKOFF: Backoff = Backoff { first_ms: 100, max_ms: 10_000 };
 /// How often the cluster renews its claim, and how often while a partition lists a damaged object, in ms.
 const CLAIM_INTERVAL_MS: u64 = 60_000;
 const DAMAGE_INTERVAL_MS: u64 = 10_000;
+
+/// How often a cluster that has a backup reads its fence object, in ms. A fenced primary must stop writing within 5 s.
+const FENCE_INTERVAL_MS: u64 = 2_000;
+
+/// A check of the fence is given up after this time, in ms. A request that hangs in an outage must not delay those after it.
+const FENCE_CHECK_MS_MAX: u64 = 4_000;
 
 /// Takes backups, restores them, and collects garbage.
 pub struct Keeper {
@@ -71,13 +78,30 @@ impl Keeper {
     /// Never ends.
     pub async fn run(&self) {
         let claims = Claims::default();
-        join4(
+        join5(
             self.take_backups(&claims),
             self.run_restores(),
             self.run_collector(&claims),
             self.notify_predecessor(),
+            self.watch_for_fence(),
         )
         .await;
+    }
+
+    /// A failure changes nothing: an outage of the store must not stop a healthy primary.
+    async fn watch_for_fence(&self) {
+        loop {
+            let image = self.cluster.image();
+            let next_at_ms = self.cluster.now().monotonic_ms + FENCE_INTERVAL_MS;
+            if image.has(FAILOVER)
+                && image.catalog.may_be_fenced()
+                && let Ok(archive) = self.own_archive(&image)
+            {
+                let check = pin!(succession::check_fence(&*self.cluster, &archive));
+                select(check, self.cluster.sleep(FENCE_CHECK_MS_MAX)).await;
+            }
+            self.cluster.sleep(next_at_ms.saturating_sub(self.cluster.now().monotonic_ms)).await;
+        }
     }
 
     async fn notify_predecessor(&self) {
@@ -92,7 +116,8 @@ impl Keeper {
                     Ok(()) => 0,
                     Err(_) => failures_count.saturating_add(1),
                 };
-            self.cluster.sleep(RETRY_BACKOFF.nth_ms(failures_count)).await;
+            // The former primary may return together with its store, and accepts writes until it has the notice.
+            self.cluster.sleep(RETRY_BACKOFF.nth_ms(failures_count).min(FENCE_INTERVAL_MS)).await;
         }
     }
 

@@ -45,8 +45,9 @@ pub use object::{Built, Frame, Inspected, ObjectWriter, PackOrder, Packer, build
 pub use remote_reader::{ReadFailure, ReaderId, RemoteReader, Source};
 pub use restore::{RestorePlan, plan_restore};
 pub use saved::restored_frames;
-pub use selection::{Found, Purpose, Selection, list_archive, list_backups};
-pub use standby::{Prospects, newest_backup, promotion_prospects};
+pub use selection::{Found, Purpose, Selection, find_backup, list_archive, list_backups};
+pub use standby::{Prospects, Rival, newest_backup, promotion_prospects};
 pub use status::{Progress, Status};
+pub use succession::find_new_notice;
 pub use transfer::Transferrer;
 pub use verify::{Verified, verify};

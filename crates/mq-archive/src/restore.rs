@@ -11,7 +11,7 @@ use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, saved};
 use mq_model::api::{self, Error};
 use mq_model::archive::TRANSFERS;
-use mq_model::controller::{self, ArchiveAction, NewGaps, RestoredPartition};
+use mq_model::controller::{self, ArchiveAction, FinishRestore, NewGaps, RestoredPartition};
 use mq_model::groups::{Action, SavedGroup};
 use mq_model::image::{Gap, Image, Restore, Topic};
 use partition::copied_objects;
@@ -62,7 +62,8 @@ pub(crate) async fn run(
     each(loaders, LOADS_COUNT_MAX * run.brokers_count(), Loader::load).await?;
 
     load_groups(cluster, plan.groups.clone()).await?;
-    cluster.change(ArchiveAction::FinishRestore(restore.finish(&manifest.image))).await.map(drop)
+    let finish = FinishRestore { schedule: plan.schedule, ..restore.finish(&manifest.image) };
+    cluster.change(ArchiveAction::FinishRestore(finish)).await.map(drop)
 }
 
 impl<'a> Run<'a> {

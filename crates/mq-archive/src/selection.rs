@@ -75,21 +75,24 @@ pub async fn list_backups(store: &Arc<dyn Store>) -> Result<Vec<Found>, ArchiveE
 /// # Errors
 /// The store has failed for all of them.
 pub async fn list_archive(archive: &Archive) -> Result<Vec<Found>, ArchiveError> {
-    let read = |id| async move {
-        Ok(match archive.summary(id).await {
-            Ok(None) => None,
-            Ok(Some(summary)) => {
-                let flaw = summary.backup.omission();
-                Some(Found { archive: archive.clone(), summary, unreadable: None, flaw })
-            }
-            Err(error) => Some(Found::unreadable(archive, id, error)),
-        })
-    };
+    let read = |id| async move { Ok(find_backup(archive, id).await) };
     let found = each(archive.list_manifests(false).await?, 4 * OPERATIONS_COUNT_MAX, read).await?;
 
     let mut all = Vec::from_iter(found.into_iter().flatten());
     all.sort_by_key(|it| (it.backup().number, it.backup().taken_at_ms));
     check_store_works(all)
+}
+
+/// Reads the summary of one backup; `None`: the archive lacks it.
+pub async fn find_backup(archive: &Archive, id: BackupId) -> Option<Found> {
+    match archive.summary(id).await {
+        Ok(None) => None,
+        Ok(Some(summary)) => {
+            let flaw = summary.backup.omission();
+            Some(Found { archive: archive.clone(), summary, unreadable: None, flaw })
+        }
+        Err(error) => Some(Found::unreadable(archive, id, error)),
+    }
 }
 
 fn check_store_works(all: Vec<Found>) -> Result<Vec<Found>, ArchiveError> {

@@ -14,7 +14,7 @@ mod survey;
 mod topics;
 
 pub use newest::newest_backup;
-pub use prospects::{Prospects, promotion_prospects};
+pub use prospects::{Prospects, Rival, promotion_prospects};
 
 use crate::cluster::partition_name;
 use crate::restore::Run;
@@ -22,7 +22,7 @@ use crate::{Archive, ArchiveError, Cluster, Manifest};
 use mq_model::archive::FAILOVER;
 use mq_model::controller::{ArchiveAction, BeginStep, Recopy, StepAction, StepChange};
 use mq_model::image::{Image, Restore, Standby};
-use mq_types::QuorumId;
+use mq_types::{Index, QuorumId};
 use needs::Needs;
 use newest::Candidates;
 use std::sync::Arc;
@@ -41,6 +41,8 @@ pub(crate) struct Follower {
     seals: step::Seals,
     /// The step that keeps failing, or whose backup has expired or is damaged, so that a newer one should replace it.
     hopeless_step: u64,
+    /// The revision of the last image that showed no lost partition. An idle standby need not scan it at each poll.
+    intact_revision: Option<Index>,
 }
 
 impl Follower {
@@ -59,7 +61,7 @@ impl Follower {
         if !survey.silent.is_empty() {
             return replace_silent(cluster, restore, standby, source, &survey).await;
         }
-        if survey.has_losses(&cluster.image()) && !standby.has_ended && !standby.is_within_step() {
+        if !standby.has_ended && !standby.is_within_step() && self.has_losses(&survey, &cluster.image()) {
             // The same backup is applied once more. Until that is done, a promotion counts as incomplete.
             self.seals = step::Seals::default();
             let again = BeginStep { step: standby.begun.clone(), ..BeginStep::default() };
@@ -78,6 +80,15 @@ impl Follower {
             }
         }
         promotion::run(cluster, restore.token).await
+    }
+
+    fn has_losses(&mut self, survey: &Survey, image: &Image) -> bool {
+        if survey.positions.is_empty() && self.intact_revision == Some(image.revision) {
+            return false;
+        }
+        let has_losses = survey.has_losses(image);
+        self.intact_revision = (!has_losses).then_some(image.revision);
+        has_losses
     }
 
     async fn follow(

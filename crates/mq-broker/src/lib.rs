@@ -74,7 +74,7 @@ pub use queueing::{
 };
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,
-    CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted,
+    CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, Fencing,
     FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle, Held, KafkaAcls, KeyedCalls,
     LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups, PromotionOptions, PublishCalls,
     QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions, RemotingBroker, RestoreRequest,

@@ -60,7 +60,7 @@ pub use queue_figures::QueueFigures;
 pub use queues::QueueCalls;
 pub use restores::{BegunRestore, LostStore, RestoreRequest};
 pub use routes::{RemotingBroker, RouteCalls};
-pub use standby::{BegunPromotion, BegunStandby, PromotionOptions};
+pub use standby::{BegunPromotion, BegunStandby, Fencing, PromotionOptions};
 pub use stats::{GroupLags, Samples, SeriesName, StatsCalls};
 pub use timestamps::FoundRecord;
 pub use transactions::{Enlisted, TransactionCalls};

@@ -31,7 +31,16 @@ impl Client {
 
     /// Lists the backups in the brokers' stores.
     pub async fn list_backups(&self) -> Result<Vec<v1::Backup>, ClientError> {
-        Ok(self.query(v1::ListBackupsRequest {}, rpc!(backup.list_backups)).await?.backups)
+        Ok(self.query(v1::ListBackupsRequest::default(), rpc!(backup.list_backups)).await?.backups)
+    }
+
+    /// Returns this cluster's backup with this name, without reading the others.
+    pub async fn find_backup(&self, name: &str) -> Result<Option<v1::Backup>, ClientError> {
+        let archive_id = self.describe_backups().await?.archive_id;
+        let request = v1::ListBackupsRequest { name: name.to_owned() };
+        // During a rolling upgrade, a broker of version 0.15 lists all backups.
+        let listed = self.query(request, rpc!(backup.list_backups)).await?.backups;
+        Ok(listed.into_iter().rfind(|backup| backup.archive_id == archive_id && backup.name == name))
     }
 
     /// Has a broker check the objects of a backup.

@@ -109,11 +109,15 @@ impl Starting {
         wait_for_cluster(node, &self.data_dir, options.seeds.len()).await
     }
 
-    /// Waits until the partitions have leaders, and begins to watch whether the replicas have caught up.
+    /// Waits until the partitions have leaders and a fence in the store is in force, and begins to watch whether the replicas have caught up.
     pub async fn finish(self, options: &Options) {
         let (node, image) = (&self.node, self.node.images.current());
         let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
         node.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
+        tokio::select! {
+            () = Box::pin(archive::heed_fence(node)) => {}
+            _ = node.peers.expelled() => {}
+        }
         readiness::watch(node);
         tokio::spawn(catch_up::run(Arc::downgrade(node)));
         tokio::spawn(condition::run(Arc::downgrade(node)));

@@ -49,9 +49,10 @@ codes! {
     /// in the meantime.
     BackupIncomplete = "BACKUP_INCOMPLETE";
     /// The backups are stored on a broker's own disk. They protect against operator error, but not against the loss of that
-    /// disk.
+    /// disk. This is a warning if scheduled backups are inside the broker's data directory.
     BackupOnOwnDisk = "BACKUP_ON_OWN_DISK";
-    /// No scheduled backup has completed for two intervals plus one minute. `mqctl backup status` shows the cause.
+    /// No scheduled backup has completed for two intervals plus one minute, or a restored cluster has no store in which to
+    /// continue the schedule. `mqctl backup status` shows the cause.
     BackupOverdue = "BACKUP_OVERDUE";
     /// The broker cannot reach most of the other brokers (a network partition), and they may continue without it. Its other
     /// findings may be wrong, so query another broker, and check the network.

@@ -24,7 +24,7 @@ pub enum Backup {
         #[command(flatten)]
         change: Change,
     },
-    /// Enable scheduled backups
+    /// Enable scheduled backups; the store must be outside the broker's data directory
     #[command(after_help = ENABLE)]
     Enable {
         /// The interval between backups

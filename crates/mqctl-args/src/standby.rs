@@ -14,7 +14,7 @@ pub enum Standby {
     /// Show the cluster's role, and the lag of a standby
     #[command(after_help = STANDBY)]
     Status(OutputArgs),
-    /// Apply the newest backup, and open this standby to producers and consumers
+    /// Apply the newest backup, open this standby to producers and consumers, and fence the primary
     #[command(after_help = PROMOTE)]
     Promote(Promote),
     /// Stop writes on this primary and take a last backup, for a switchover without loss
@@ -68,10 +68,13 @@ pub struct Promote {
     /// Promote even if a backup is only partly applied, and print the missing offsets
     #[arg(long, conflicts_with = "required_backup")]
     pub accept_incomplete: bool,
-    /// Make the former primary refuse writes when it sees the promotion in the store; omit this in a rehearsal
+    /// Fence the primary, so that it refuses writes, even if it appears to be running
     #[arg(long)]
     pub fence: bool,
-    /// Do not ask for confirmation on a terminal if the primary appears to be running
+    /// Do not fence the primary, so that both clusters accept writes
+    #[arg(long, conflicts_with = "fence")]
+    pub rehearsal: bool,
+    /// Do not ask for confirmation on a terminal before fencing a primary that appears to be running
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]

@@ -143,7 +143,7 @@ fn a_standby_takes_its_state_from_the_primary_and_not_from_a_file() {
     local(&start(west.path(), &environment), "standby start");
     let standby = start(west.path(), &environment);
     assert!(super::try_local(&standby, &format!("apply {file}")).1.contains("it is a standby"));
-    local(&standby, "standby promote --yes");
+    local(&standby, "standby promote --fence");
     drop(standby);
     assert_eq!(local(&start(west.path(), &environment), "export"), local(&primary, "export"));
 }

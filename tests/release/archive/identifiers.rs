@@ -60,7 +60,7 @@ fn promoted_copy(dir: &Path, primary: &Site) -> Site {
     primary.brokers.ok("backup create");
     let standby = Site::start(dir, "west");
     standby.brokers.ok("standby start");
-    standby.brokers.ok("standby promote");
+    standby.brokers.ok("standby promote --fence");
     standby
 }
 

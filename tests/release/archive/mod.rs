@@ -2,11 +2,13 @@
 
 mod advice;
 mod faults;
+mod fencing;
 mod identifiers;
 mod last_copy;
 mod packs;
 mod roles;
 mod running_clients;
+mod schedule;
 mod small_disks;
 mod standby;
 mod standby_faults;

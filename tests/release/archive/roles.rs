@@ -44,7 +44,7 @@ fn a_fenced_primary_refuses_writes_until_an_operator_decides() {
 fn a_rehearsal_only_makes_both_clusters_warn_and_can_be_fenced_later() {
     let dir = scratch();
     let [primary, standby] = pair(dir.path(), 1);
-    standby.ok("standby promote");
+    standby.ok("standby promote --rehearsal");
     wait_for_finding(&standby, "PRIMARY_NOT_FENCED", true);
     assert!(wait_for_finding(&primary, "REPLACED", true).contains("still accepts writes"));
     run(&primary, &["produce t second", "standby hand-over --cancel --yes"]);
@@ -92,7 +92,8 @@ fn a_terminal_is_asked_before_a_promotion_beside_a_running_primary() {
     let dir = scratch();
     let [primary, standby] = pair(dir.path(), 1);
     let promote = |answer: &str| {
-        let line = format!("{} {} standby promote", program("mqctl").display(), standby.local_option(0));
+        let line =
+            format!("{} {} standby promote --fence", program("mqctl").display(), standby.local_option(0));
         let mut script = Command::new("script");
         script.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("SHELL", "/bin/sh");
         let mut running = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -128,7 +129,7 @@ fn the_trash_of_a_standby_follows_that_of_its_primary() {
     );
     ship(&primary, &standby, "three");
     assert_eq!(in_trash(), [true, false, false]);
-    run(&standby, &["standby promote", "topic trash restore deleted"]);
+    run(&standby, &["standby promote --fence", "topic trash restore deleted"]);
     assert_eq!([contents(&standby, "deleted"), contents(&standby, "restored")], ["0:kept,", "0:kept,1:new,"]);
 }
 
@@ -189,7 +190,7 @@ fn queues_end_and_records_expire_after_a_promotion_as_after_a_restart() {
     run(&primary, &["queue alter t idle --set idle.max.ms=10000", "produce jobs late"]);
     ship(&primary, &standby, "one");
     primary.kill_all();
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
 
     // Nothing asks for these queues, since that would count as a use.
     wait_until(|| standby.ok("topic list"), |topics| !topics.contains("consumed"));
@@ -230,7 +231,7 @@ fn a_step_logs_only_the_delayed_records_that_are_new() {
     let added_bytes = written_bytes().saturating_sub(before_bytes);
     assert!(added_bytes < 50_000, "three records have added {added_bytes} bytes");
 
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     standby.ok("produce t ready");
     assert_eq!(standby.ok("consume t --queue q -n 1"), "ready\n");
 }

@@ -85,7 +85,7 @@ fn a_kafka_consumer_learns_which_offsets_a_failover_has_reused() {
     east.ok("produce t lost");
     let old_epoch = described_epoch(&mut connect(&east));
     east.kill_all();
-    west.ok("standby promote");
+    west.ok("standby promote --fence");
     west.ok("produce t new");
 
     let kafka = &mut connect(&west);
@@ -101,7 +101,7 @@ fn a_kafka_consumer_learns_which_offsets_a_failover_has_reused() {
     east.start_all();
     follow(&west, &east);
     drop(west);
-    east.ok("standby promote");
+    east.ok("standby promote --fence");
     let kafka = &mut connect(&east);
     assert!(described_epoch(kafka) > epoch);
     assert_eq!(end_of_epoch(kafka, epoch), 2);
@@ -128,7 +128,7 @@ fn a_rust_producer_continues_with_the_promoted_topic() {
     west.start_all();
     follow(&east, &west);
     east.kill_all();
-    west.ok("standby promote");
+    west.ok("standby promote --fence");
 
     send("third");
     send("fourth");
@@ -146,7 +146,7 @@ fn a_former_primary_forgets_the_transactional_ids_that_would_fence_their_produce
     assert_eq!(count(), 2);
 
     follow(&east, &west);
-    west.ok("standby promote");
+    west.ok("standby promote --fence");
     follow(&west, &east);
     wait_until(count, |count| *count == 0);
 }

@@ -108,13 +108,12 @@ fn a_topic_of_ten_disks_is_read_while_leaders_are_killed_and_leaves_no_objects()
 #[ignore = "needs root: cargo xtask ci"]
 fn backups_on_the_own_disk_leave_room_for_producers() {
     let dir = scratch();
-    let data_dir = dir.path().join("broker-1");
-    let _disk = match FileSystem::ext4(&dir.path().join("disk.img"), &data_dir, DISK_BYTES as u64) {
+    let mounted = dir.path().join("disk");
+    let _disk = match FileSystem::ext4(&dir.path().join("disk.img"), &mounted, DISK_BYTES as u64) {
         Ok(disk) => disk,
         Err(why) => return print_always(&format!("skipped: {why}")),
     };
-    let mut brokers = super::brokers(dir.path(), 1);
-    brokers.set("MQ__STORE__URL", &data_dir.join("archive").to_string_lossy());
+    let mut brokers = super::brokers(&mounted, 1);
     brokers.start_all();
     brokers.ok("topic create t -p 1");
     brokers.ok("backup enable --every 1h --keep 2h");

@@ -128,7 +128,7 @@ fn it_follows_every_kind_of_change_and_is_promoted_without_the_store() {
     fs::rename(dir.path().join("store"), dir.path().join("lost")).unwrap();
     restart(&mut standby);
     standby.refused("standby promote --min-backup 1000000", "has not applied backup 1000000");
-    assert!(remarks(&standby, "standby promote").contains("a newer backup may exist"));
+    assert!(remarks(&standby, "standby promote --fence").contains("a newer backup may exist"));
     wait_for_status(&standby, "from backup two of");
     assert_eq!(contents(&standby, "t"), "1:second,2:third,");
     assert_eq!([contents(&standby, "again -p 0"), contents(&standby, "again -p 2")], ["0:new,", "0:added,"]);
@@ -222,7 +222,7 @@ fn transactions_that_span_backups_end_as_on_the_primary() {
     aborted.end(kafka, false);
     primary.ok("backup create --name two");
 
-    assert!(standby.ok("standby promote").contains("the state of backup two of"));
+    assert!(standby.ok("standby promote --fence").contains("the state of backup two of"));
     // The new producer has the same id as one of the primary's.
     let kafka = &mut standby.kafka();
     let mut later = Producer::start(kafka, "later".to_owned());
@@ -246,7 +246,7 @@ fn a_promotion_in_the_middle_of_a_step_says_what_is_missing_and_needs_a_flag() {
     standby.start_all();
     wait_for_status(&standby, "is corrupt in the store");
     let assert_refused = |cause: &str| {
-        for line in ["standby promote --dry-run", "standby promote"] {
+        for line in ["standby promote --fence --dry-run", "standby promote --fence"] {
             let said = standby.refused(line, "--accept-incomplete");
             assert!(said.contains("offsets 1 to 1 of t/0") && said.contains(cause), "{said}");
         }
@@ -256,7 +256,7 @@ fn a_promotion_in_the_middle_of_a_step_says_what_is_missing_and_needs_a_flag() {
     assert_refused("has no backups");
 
     assert!(
-        remarks(&standby, "standby promote --accept-incomplete")
+        remarks(&standby, "standby promote --fence --accept-incomplete")
             .contains("missing: the offsets 1 to 1 of t/0")
     );
     standby.ok("produce t later");
@@ -323,7 +323,7 @@ fn records_that_the_standby_has_lost_are_copied_again_without_a_new_backup() {
     primary.ok("produce t doomed");
     ship(&primary, &standby, "one");
     cut_off_doomed(&mut standby);
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     assert_eq!(contents(&standby, "t"), "0:first,1:doomed,");
 }
 
@@ -338,7 +338,7 @@ fn a_partition_that_the_primary_has_truncated_is_copied_again() {
     ship(&primary, &standby, "two");
 
     assert_eq!(standby.log(0).matches(COPIES_AGAIN).count(), 1);
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     restart(&mut standby);
     assert_eq!([contents(&standby, "u -p 0"), contents(&standby, "u -p 1")], ["0:other,1:next,", "0:kept,"]);
 }
@@ -361,7 +361,7 @@ fn a_primary_that_was_rolled_back_is_followed_only_after_its_claim() {
     wait_for_status(&standby, "rolled back");
     run(&primary, &["backup disable", "store claim --yes"]);
     ship(&primary, &standby, "two");
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     assert_eq!(contents(&standby, "t"), "0:first,1:other,");
 }
 
@@ -380,7 +380,7 @@ fn a_tombstone_that_expires_while_the_standby_is_down_still_deletes_its_key() {
     primary.ok("backup create");
 
     standby.start_all();
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     assert_eq!(contents(&standby, "c"), "2:kept,");
 }
 
@@ -421,6 +421,6 @@ fn a_tiered_topic_moves_into_the_standbys_own_archive() {
     let (expected, archive) = (read(&primary), archive_of(&primary));
     primary.kill_all();
     fs::remove_dir_all(dir.path().join("store").join(archive)).unwrap();
-    standby.ok("standby promote");
+    standby.ok("standby promote --fence");
     assert!(read(&standby) == expected, "the records differ");
 }

@@ -27,7 +27,7 @@ fn a_backup_is_applied_only_when_all_its_objects_have_arrived() {
     standby.start_all();
     wait_for_status(&standby, "applied      backup arrived-too ");
     wait_for_status(&standby, "may still arrive");
-    for line in ["standby promote --dry-run", "standby promote"] {
+    for line in ["standby promote --fence --dry-run", "standby promote --fence"] {
         assert!(remarks(&standby, line).contains("a newer backup may exist"));
     }
     assert_eq!([contents(&standby, "t"), contents(&standby, "u")], ["0:first,1:second,", "0:debit,"]);
@@ -51,7 +51,7 @@ fn standby_without_a_broker(dir: &Path) -> Cluster {
 fn the_partitions_of_a_lost_broker_are_copied_again_for_a_promotion() {
     let dir = scratch();
     let standby = standby_without_a_broker(dir.path());
-    assert!(standby.ok("standby promote").contains("the state of backup one of"));
+    assert!(standby.ok("standby promote --fence").contains("the state of backup one of"));
     assert_eq!(contents(&standby, "wide"), "0:kept,".repeat(3));
     standby.ok("produce wide new");
     assert_eq!(standby.ok("consume wide -g g -n 1"), "new\n");
@@ -62,8 +62,15 @@ fn without_the_store_only_a_forced_promotion_gives_up_a_lost_broker() {
     let dir = scratch();
     let standby = standby_without_a_broker(dir.path());
     fs::rename(dir.path().join("store"), dir.path().join("lost")).unwrap();
-    assert!(standby.refused("standby promote", "--accept-incomplete").contains("start the brokers of wide/"));
-    assert!(remarks(&standby, "standby promote --accept-incomplete").contains("the offsets 0 to 0 of wide/"));
+    assert!(
+        standby
+            .refused("standby promote --fence", "--accept-incomplete")
+            .contains("start the brokers of wide/")
+    );
+    assert!(
+        remarks(&standby, "standby promote --fence --accept-incomplete")
+            .contains("the offsets 0 to 0 of wide/")
+    );
     assert_eq!([contents(&standby, "t"), contents(&standby, "wide")], ["0:first,", "0:kept,0:kept,"]);
 }
 
@@ -107,7 +114,7 @@ fn a_full_standby_catches_up_when_the_primary_deletes_the_cause() {
             run(primary, &[remedy, &format!("produce t {topic}")]);
             ship(primary, standby, topic);
         }
-        standby.ok("standby promote");
+        standby.ok("standby promote --fence");
         assert_eq!(contents(standby, "t"), "0:first,1:purged,2:trimmed,");
     });
 }
@@ -118,10 +125,10 @@ fn a_standby_that_a_step_has_filled_is_promoted_as_its_error_advises() {
     with_small_disk(|primary, standby, _| {
         primary.ok("consume t -g g -n 1");
         overfill(primary, standby, "runaway");
-        for line in ["standby promote --dry-run", "standby promote"] {
+        for line in ["standby promote --fence --dry-run", "standby promote --fence"] {
             assert!(standby.refused(line, "--accept-incomplete").contains("is full"));
         }
-        assert!(remarks(standby, "standby promote --accept-incomplete").contains("of runaway/0"));
+        assert!(remarks(standby, "standby promote --fence --accept-incomplete").contains("of runaway/0"));
         assert!(contents(standby, "t") == "0:first," && standby.ok("group list").contains('g'));
     });
 }
@@ -137,7 +144,7 @@ fn a_standby_whose_disk_is_full_between_steps_keeps_its_whole_backup() {
         run(primary, &["produce t second", "backup create"]);
         wait_for_status(standby, "needs room for t/0");
 
-        assert!(standby.ok("standby promote").contains("the state of backup whole of"));
+        assert!(standby.ok("standby promote --fence").contains("the state of backup whole of"));
         assert_eq!(contents(standby, "t"), "0:first,");
     });
 }

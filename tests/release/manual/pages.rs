@@ -37,7 +37,7 @@ pages! {
     rocketmq_classic: "docs/use/rocketmq-classic.md" needs NOTHING,
     zeromq: "docs/use/zeromq.md" needs NOTHING,
     halves: "docs/use/halves.md" needs A_BROKER,
-    tiering: "docs/use/tiering.md" needs A_BROKER,
+    tiering: "docs/use/tiering.md" needs NOTHING,
     backups: "docs/operate/backups.md" needs NOTHING,
     disaster_recovery: "docs/operate/disaster-recovery.md" needs NOTHING,
     install: "docs/operate/install.md" needs NOTHING,

@@ -2,9 +2,10 @@
 
 use crate::cluster::partition_name;
 use crate::{Archive, ArchiveError, Manifest, saved};
+use mq_model::archive::RESTORED_SCHEDULE;
 use mq_model::config::TopicConfig;
 use mq_model::groups::{PartitionOffset, SavedGroup, TopicPartition};
-use mq_model::image::{Backup, Gap, Image, Restore, Topic};
+use mq_model::image::{Backup, Gap, Image, Restore, Schedule, Topic};
 use mq_types::{QuorumId, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ pub struct RestorePlan {
     pub users_count: usize,
     /// The size of the objects to read.
     pub size_bytes: u64,
+    /// The backup schedule that the cluster continues, unless it has its own.
+    pub schedule: Option<Schedule>,
 }
 
 impl RestorePlan {
@@ -90,7 +93,13 @@ pub fn plan_restore(
         Vec::from_iter(manifest.groups.iter().map(|group| restored_group(manifest, restore, &ids, group)));
     groups.retain(|group| restore.is_full() || !group.offsets.is_empty());
     let users_count = if restore.is_full() { manifest.image.access.users.len() } else { 0 };
-    Ok(RestorePlan { topics, groups, omitted, users_count, size_bytes })
+    let schedule = match manifest.origin {
+        Some(origin) if restore.is_full() && image.has(RESTORED_SCHEDULE) => {
+            Schedule::inherited(origin.every_ms, origin.keep_ms)
+        }
+        _ => None,
+    };
+    Ok(RestorePlan { topics, groups, omitted, users_count, size_bytes, schedule })
 }
 
 /// A coordinator that is lacking may have had offsets in any topic.

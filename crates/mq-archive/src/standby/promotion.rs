@@ -37,7 +37,7 @@ pub(super) async fn run(cluster: &dyn Cluster, token: u64) -> Result<(), Archive
     abort_transactions_in_trash(cluster, &image, standby).await?;
     load_groups(cluster, groups_with(&standby.metadata.groups, &offsets)?).await?;
 
-    cluster.change(ArchiveAction::FinishRestore(FinishRestore { token, saved: Bytes::new() })).await?;
+    cluster.change(ArchiveAction::FinishRestore(FinishRestore { token, ..FinishRestore::default() })).await?;
     tracing::info!(backup = restore.backup.number, "the standby is promoted");
     Ok(())
 }

@@ -3,12 +3,13 @@
 use super::needs::Needs;
 use super::newest::Candidates;
 use super::survey::Survey;
+use super::topics::step_to;
 use crate::cluster::partition_name;
 use crate::restore::Run;
 use crate::{Archive, ArchiveError, Cluster, Manifest, plan_restore};
 use futures::future::{Either, select};
 use mq_model::archive::FAILOVER;
-use mq_model::image::{Backup, Gap, Image, Restore, Standby};
+use mq_model::image::{Backup, Gap, Image, Restore, Standby, Successor};
 use std::pin::pin;
 
 /// For how long each look at the store may take, in ms. The store may have been lost together with the primary.
@@ -23,6 +24,22 @@ pub struct Prospects {
     pub problem: Option<ArchiveError>,
     /// Why only a forced promotion can succeed, with what it would lack and what the operator can do.
     pub obstacle: Option<String>,
+    /// Another cluster that may be accepting writes.
+    pub rival: Option<Rival>,
+}
+
+/// A cluster that may be accepting writes while a standby is promoted.
+pub enum Rival {
+    /// The primary seems to be running.
+    Primary {
+        /// The age of its newest backup that the standby can apply.
+        backup_age_ms: u64,
+    },
+    /// Another standby of the same primary was promoted.
+    Successor {
+        /// That cluster's own archive.
+        archive_id: String,
+    },
 }
 
 /// Looks at the partitions and the store. `source`: the primary's archive.
@@ -54,6 +71,7 @@ pub async fn promotion_prospects(
         Err(error) => Err(error.clone()),
     };
     prospects.problem = looked.err().or(prospects.problem);
+    prospects.rival = scene.find_rival(source.as_ref().ok(), &prospects).await;
 
     if survey.has_losses(&image) || standby.is_within_step() {
         let finished = match (&prospects.problem, source) {
@@ -94,6 +112,34 @@ impl Scene<'_> {
         }
         prospects.problem = candidates.first_error;
         Ok(())
+    }
+
+    async fn find_rival(&self, source: Option<&Archive>, prospects: &Prospects) -> Option<Rival> {
+        let newest = prospects.newer.as_ref().map_or_else(|| self.standby.begun.clone(), step_to);
+        let is_store_down = matches!(prospects.problem, Some(ArchiveError::StoreFailed { .. }));
+
+        if let Some(source) = source
+            && !is_store_down
+            && let Some(Ok((_, notices))) = self.in_time(source.list_claims_and_notices()).await
+        {
+            // Notices are never deleted. One that precedes a backup with writes was dismissed by the primary's operator.
+            let is_in_force = |notice: &Successor| {
+                notice.fences
+                    && notice.archive_id != self.image.archive_id()
+                    && notice.at_ms > self.standby.since_ms
+                    && (newest.is_retired || notice.at_ms > newest.backup.taken_at_ms)
+            };
+            if let Some(notice) = notices.into_iter().find(is_in_force) {
+                return Some(Rival::Successor { archive_id: notice.archive_id });
+            }
+        }
+
+        // A primary that takes backups which the standby cannot apply is running, however old the applied one is.
+        let has_unusable_backup = source.is_some() && prospects.problem.is_some() && !is_store_down;
+        let now_ms = self.cluster.now().wall_ms;
+        let backup_age_ms = now_ms.saturating_sub(newest.backup.taken_at_ms).max(0).unsigned_abs();
+        let is_alive = newest.is_primary_alive(now_ms) || (has_unusable_backup && !newest.is_retired);
+        is_alive.then_some(Rival::Primary { backup_age_ms })
     }
 
     /// Checks that the standby can load what it lacks of the newer backup, or else of that of its last step.

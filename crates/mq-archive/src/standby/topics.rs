@@ -2,7 +2,7 @@
 
 use super::change;
 use crate::restore::Run;
-use crate::{ArchiveError, RestorePlan, saved};
+use crate::{ArchiveError, Manifest, RestorePlan, saved};
 use mq_model::archive::FAILOVER;
 use mq_model::controller::{BeginStep, FollowedTopic, RestoredPartition, StepAction};
 use mq_model::groups::{SavedGroup, SavedGroups};
@@ -53,6 +53,19 @@ impl TopicChanges {
     }
 }
 
+/// The step that applies this backup, before the controller has numbered it.
+pub(super) fn step_to(manifest: &Manifest) -> Step {
+    let origin = manifest.origin.unwrap_or_default();
+    Step {
+        backup: manifest.backup.clone(),
+        source_revision: manifest.image.revision.0,
+        every_ms: origin.every_ms,
+        keep_ms: origin.keep_ms,
+        is_retired: origin.is_retired,
+        ..Step::default()
+    }
+}
+
 /// The command that begins a step.
 pub(super) fn beginning(run: &Run<'_>, standby: &Standby, plan: &RestorePlan) -> BeginStep {
     let Run { cluster, restore, manifest, .. } = *run;
@@ -63,17 +76,9 @@ pub(super) fn beginning(run: &Run<'_>, standby: &Standby, plan: &RestorePlan) ->
         groups: SavedGroups { groups }.encode_to_vec().into(),
     };
 
-    let origin = manifest.origin.unwrap_or_default();
     let TopicChanges { dropped, trashed } = TopicChanges::of(run, &cluster.image(), standby);
     BeginStep {
-        step: Step {
-            backup: manifest.backup.clone(),
-            source_revision: manifest.image.revision.0,
-            every_ms: origin.every_ms,
-            keep_ms: origin.keep_ms,
-            is_retired: origin.is_retired,
-            ..Step::default()
-        },
+        step: step_to(manifest),
         metadata: (standby.metadata != metadata).then_some(metadata),
         dropped_topic_ids: dropped,
         trashed_topic_ids: trashed,

@@ -96,10 +96,45 @@ impl<'a> BackupCalls<'a> {
             0 => self.change(action, validate_only).await?,
             _ => {
                 self.check_room()?;
+                self.change(action.clone(), true).await?;
+                self.check_store_outlives_data()?;
                 self.change_with_archive(action, validate_only).await?;
             }
         }
         Ok(keep_ms)
+    }
+
+    /// Whatever deletes a data directory, such as the removal of a container, would delete the backups inside it too.
+    pub(super) fn check_store_outlives_data(self) -> Result<(), Error> {
+        let stores = self.stores();
+        match &stores.location {
+            Some(location) if stores.is_in_data_dir => Err(invalid(
+                "store",
+                format_args!(
+                    "{location} is inside the broker's data directory, so scheduled backups would be lost with the data; \
+                     restart the broker with --store (store.url) set to a bucket or a directory elsewhere, and move the \
+                     contents of {location} there if it has any"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// This cluster's backup with this name. Unlike [`BackupCalls::list`], it reads no other backup's summary.
+    pub async fn find(self, name: &str) -> Result<Option<Found>, Error> {
+        self.authorize()?;
+        let catalog = self.catalog();
+        let Some(backup) = catalog.backups.iter().find(|backup| backup.name == name) else { return Ok(None) };
+
+        let Some(mut found) = mq_archive::find_backup(&self.archive()?, backup.id()).await else {
+            return Ok(None);
+        };
+        if let Some(error) = found.unreadable.clone().filter(ArchiveError::is_temporary) {
+            return Err(refused(error));
+        }
+        found.summary.backup.clone_from(backup);
+        found.flaw = catalog.flaw(backup);
+        Ok(Some(found))
     }
 
     /// The backups that can be restored here.

@@ -130,6 +130,13 @@ impl BackupCalls<'_> {
         if plan.has_tiered_topic() {
             return self.change_with_archive(action, validate_only).await;
         }
+        // A store that cannot take backups must not prevent a recovery. Health reports the schedule that is not running.
+        if plan.schedule.is_some() && !validate_only && self.check_store_outlives_data().is_ok() {
+            let opened = open_archive(&self.client.node().router, &self.client.caller, false).await;
+            if let Err(error) = opened {
+                tracing::warn!("the restored cluster cannot continue the backup schedule: {error}");
+            }
+        }
         self.change(action, validate_only).await
     }
 

@@ -2,9 +2,9 @@
 
 use super::backups::{BackupCalls, refused};
 use super::restores::new_token;
-use mq_archive::{ArchiveError, Found, Prospects, Purpose, Selection};
+use mq_archive::{ArchiveError, Found, Prospects, Purpose, Rival, Selection};
 use mq_model::api::{Error, invalid};
-use mq_model::archive::STANDBY;
+use mq_model::archive::{FAILOVER, STANDBY};
 use mq_model::controller::ArchiveAction;
 use mq_model::image::{Backup, Promotion, Restore, Standby};
 
@@ -15,8 +15,20 @@ pub struct PromotionOptions {
     pub backup_number_min: u64,
     /// See [`Promotion::accepts_incomplete`].
     pub accepts_incomplete: bool,
-    /// See [`Promotion::fences`].
-    pub fences: bool,
+    /// What becomes of the former primary.
+    pub fencing: Fencing,
+}
+
+/// An operator's decision about the former primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Fencing {
+    /// Fence it, but refuse the promotion if another cluster may be accepting writes.
+    #[default]
+    Undecided,
+    /// Fence it even if it is running.
+    Fence,
+    /// Let it accept writes.
+    Rehearsal,
 }
 
 /// A standby that has begun, or could begin.
@@ -33,6 +45,8 @@ pub struct BegunPromotion {
     pub backup: Backup,
     /// Why a newer backup may exist and is not applied.
     pub problem: Option<ArchiveError>,
+    /// See [`Promotion::fences`].
+    pub fences: bool,
 }
 
 impl BackupCalls<'_> {
@@ -77,23 +91,25 @@ impl BackupCalls<'_> {
     /// only fences its former primary.
     pub async fn promote_standby(
         self,
-        PromotionOptions { backup_number_min, accepts_incomplete, fences }: PromotionOptions,
+        PromotionOptions { backup_number_min, accepts_incomplete, fencing }: PromotionOptions,
         validate_only: bool,
     ) -> Result<BegunPromotion, Error> {
         if backup_number_min > 0 && accepts_incomplete {
             return Err(invalid("accept_incomplete", "it cannot be combined with a required backup"));
         }
-        if fences && self.catalog().standby().is_none() {
+        if fencing == Fencing::Fence && self.catalog().standby().is_none() {
             self.change(ArchiveAction::FencePredecessor(()), validate_only).await?;
             let backup = self.catalog().promoted.clone().unwrap_or_default().backup;
-            return Ok(BegunPromotion { backup, problem: None });
+            return Ok(BegunPromotion { backup, problem: None, fences: true });
         }
 
+        let fences = fencing == Fencing::Fence;
         let mut promotion = Promotion { token: new_token(), backup_number: 0, accepts_incomplete, fences };
         self.change(ArchiveAction::Promote(promotion), true).await?;
         let (restore, standby) = self.standby()?;
         let prospects = mq_node::promotion_prospects(self.client.node(), restore, standby).await;
-        let Prospects { newer, problem, obstacle } = prospects.map_err(|error| invalid("cluster", error))?;
+        let Prospects { newer, problem, obstacle, rival } =
+            prospects.map_err(|error| invalid("cluster", error))?;
         let (_, standby) = self.standby()?;
         if standby.has_users() || newer.as_ref().is_some_and(|newer| !newer.image.access.users.is_empty()) {
             self.authorize_administrator()?;
@@ -113,6 +129,12 @@ impl BackupCalls<'_> {
         if !accepts_incomplete && let Some(obstacle) = obstacle {
             return Err(invalid("backup", obstacle));
         }
+        let can_fence = self.client.node().images.current().has(FAILOVER);
+        // Below that level, backups do not record a hand-over. A required backup is the one that it has printed.
+        let is_switchover = !can_fence && backup_number_min > 0;
+        let rival = if is_switchover { None } else { rival };
+        promotion.fences = decide_fencing(fencing, standby.promotion, rival, can_fence)?;
+
         // Without a number, a forced promotion does not wait for the store.
         if !matches!(problem, Some(ArchiveError::StoreFailed { .. } | ArchiveError::NoStore)) {
             promotion.backup_number = backup.number;
@@ -126,7 +148,7 @@ impl BackupCalls<'_> {
         if let Some(later) = begun.filter(|begun| begun.number > backup.number) {
             backup.clone_from(later);
         }
-        Ok(BegunPromotion { backup, problem })
+        Ok(BegunPromotion { backup, problem, fences: promotion.fences })
     }
 
     /// Refuses writes from now on, and asks for a last backup with this name.
@@ -144,5 +166,43 @@ impl BackupCalls<'_> {
         let catalog = self.catalog();
         let both = catalog.restore.clone().zip(catalog.standby().cloned());
         both.ok_or_else(|| invalid("cluster", "it is not a standby"))
+    }
+}
+
+/// Whether a promotion fences. `earlier`: the request for a promotion that is still under way.
+fn decide_fencing(
+    fencing: Fencing,
+    earlier: Option<Promotion>,
+    rival: Option<Rival>,
+    can_fence: bool,
+) -> Result<bool, Error> {
+    match (fencing, earlier, rival) {
+        (Fencing::Fence, ..) => Ok(true),
+        (Fencing::Rehearsal, Some(Promotion { fences: true, .. }), _) => {
+            Err(invalid("rehearsal", "a promotion that fences the primary has already begun"))
+        }
+        (Fencing::Rehearsal, ..) => Ok(false),
+        // Repeating a rehearsal with another flag must not fence the primary.
+        (Fencing::Undecided, Some(earlier), _) => Ok(earlier.fences),
+        (Fencing::Undecided, None, None) => Ok(can_fence),
+        (Fencing::Undecided, None, Some(rival)) => {
+            Err(invalid("promotion", describe_choice(&rival, can_fence)))
+        }
+    }
+}
+
+fn describe_choice(rival: &Rival, can_fence: bool) -> String {
+    let raise = if can_fence { "" } else { "run `mqctl cluster raise-level` and " };
+    match rival {
+        Rival::Primary { backup_age_ms } => format!(
+            "the primary may still be running (the newest usable backup is {} s old, and shows no hand-over); to fail \
+             over and stop its writes, {raise}add --fence; to let both clusters accept writes, add --rehearsal",
+            backup_age_ms / 1_000
+        ),
+        Rival::Successor { archive_id } => format!(
+            "another standby, with archive {archive_id}, has already replaced the primary; follow it with \
+             `mqctl standby stop` and `mqctl standby start --archive {archive_id}`; to promote this one anyway, \
+             which does not fence the other, add --fence or --rehearsal"
+        ),
     }
 }

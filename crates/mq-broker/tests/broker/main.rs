@@ -1,5 +1,6 @@
 //! A whole broker on a real disk, called as a front end calls it.
 
+mod backups;
 mod clock;
 mod cluster;
 mod copies;

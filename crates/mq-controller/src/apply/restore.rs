@@ -12,7 +12,7 @@ use mq_model::api::invalid;
 use mq_model::config::topic_defaults::CHANGED_DEFAULTS;
 use mq_model::controller::{ClosedQueue, ClosedTopic, FinishRestore, NewGaps};
 use mq_model::image::identifiers::{UNIQUE_IDENTIFIERS, term_at};
-use mq_model::image::{DeclaredQueue, Image, PartitionInfo, QueueInfo, Restore, Restored, Topic};
+use mq_model::image::{DeclaredQueue, Image, PartitionInfo, QueueInfo, Restore, Restored, Schedule, Topic};
 use mq_types::{Term, TopicId, planted};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,6 +136,11 @@ pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i
     let catalog = Arc::make_mut(&mut image.catalog);
     catalog.restore = None;
     catalog.finished_restore = finish.token;
+    if let Some(schedule) = finish.schedule
+        && !catalog.is_scheduled()
+    {
+        catalog.schedule = Schedule { since_ms: at_ms, ..schedule };
+    }
     Ok(())
 }
 

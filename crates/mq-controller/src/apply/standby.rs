@@ -216,7 +216,7 @@ pub(super) fn open(image: &mut Image, token: u64, at_ms: i64) -> Result<(), Reje
         return Err(overtaken());
     }
     let primary_archive_id = restore_with(image, token)?.archive_id.clone();
-    let finish = FinishRestore { token, saved: standby.metadata.image.clone() };
+    let finish = FinishRestore { token, saved: standby.metadata.image.clone(), schedule: None };
     if standby.replaces_cluster {
         forget_own(image, &Image::decode(&finish.saved).map_err(|error| refused("backup", error))?);
     }
@@ -243,11 +243,8 @@ fn succeed_primary(image: &mut Image, standby: &Standby, archive_id: String, at_
     let fences = standby.promotion.is_some_and(|wanted| wanted.fences);
     let notice = Successor { archive_id: image.archive_id().to_owned(), at_ms, fences };
     let catalog = Arc::make_mut(&mut image.catalog);
-    if every_ms > 0 {
-        // The backups of a primary below level 15 do not say for how long they are kept.
-        let default_ms = Schedule::KEEP_MS_DEFAULT.min(every_ms.saturating_mul(Schedule::KEPT_COUNT_MAX));
-        let keep_ms = if keep_ms > 0 { keep_ms } else { default_ms };
-        catalog.schedule = Schedule { every_ms, keep_ms, since_ms: at_ms };
+    if let Some(schedule) = Schedule::inherited(every_ms, keep_ms) {
+        catalog.schedule = Schedule { since_ms: at_ms, ..schedule };
     }
 
     // The notices in this cluster's own archive are from the time when it was a primary before.

@@ -83,10 +83,12 @@ async fn schedule_backups(
     Ok(v1::ScheduleBackupsResponse { keep_ms: signed(keep_ms) })
 }
 
-async fn list_backups(call: &Call, _: v1::ListBackupsRequest) -> Answer<v1::ListBackupsResponse> {
-    Ok(v1::ListBackupsResponse {
-        backups: call.broker.backups().list().await?.iter().map(Into::into).collect(),
-    })
+async fn list_backups(call: &Call, request: v1::ListBackupsRequest) -> Answer<v1::ListBackupsResponse> {
+    let found = match request.name.as_str() {
+        "" => call.broker.backups().list().await?,
+        name => Vec::from_iter(call.broker.backups().find(name).await?),
+    };
+    Ok(v1::ListBackupsResponse { backups: found.iter().map(Into::into).collect() })
 }
 
 async fn verify_backup(

@@ -31,6 +31,10 @@ pub const STANDBY: Feature = Feature { name: "a standby cluster", level: Level::
 /// The notices of promotions, a standby's trash, seals that have only changes, and promotions despite lost brokers.
 pub const FAILOVER: Feature = Feature { name: "fencing a former primary", level: Level::FIFTEENTH };
 
+/// A restored cluster continues the schedule of its backup.
+pub const RESTORED_SCHEDULE: Feature =
+    Feature { name: "restoring the backup schedule", level: Level::SIXTEENTH };
+
 /// Below its level, all records of a restore pass through the controller's leader.
 pub const TRANSFERS: Feature =
     Feature { name: "restoring on the partition leaders", level: Level::FOURTEENTH };

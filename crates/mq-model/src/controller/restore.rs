@@ -97,7 +97,7 @@ impl Restore {
                     .collect(),
             );
         }
-        FinishRestore { token: self.token, saved: kept.encode() }
+        FinishRestore { token: self.token, saved: kept.encode(), schedule: None }
     }
 }
 

@@ -47,7 +47,9 @@ pub(crate) fn findings(node: &Node) -> Vec<Finding> {
         let message = format!(
             "the backups are on the disk of {broker}, and would be lost with it; copy them elsewhere, or set store.url"
         );
-        all.push(finding(Severity::Info, FindingCode::BackupOnOwnDisk, message));
+        let is_unsafe = stores.is_in_data_dir && image.catalog.is_scheduled();
+        let severity = if is_unsafe { Severity::Warning } else { Severity::Info };
+        all.push(finding(severity, FindingCode::BackupOnOwnDisk, message));
     }
     all.extend(of_keeper(&stores.status.lock()));
     all.extend(of_catalog(&image));
@@ -78,7 +80,11 @@ fn of_keeper(status: &Status) -> Vec<Finding> {
 pub fn of_catalog(image: &Image) -> Vec<Finding> {
     let catalog = &image.catalog;
     let mut all = Vec::from_iter(of_damage(image));
-    if let Some(age_ms) = overdue_ms(catalog) {
+    if catalog.is_scheduled() && !catalog.is_open() {
+        let message = "the restored backup schedule is not running, because the cluster has no usable store outside its \
+            data directory; set store.url, and run `mqctl backup enable`";
+        all.push(finding(Severity::Warning, FindingCode::BackupOverdue, message.to_owned()));
+    } else if let Some(age_ms) = overdue_ms(catalog) {
         let age = humantime::format_duration(Duration::from_secs(age_ms / 1_000));
         let message = format!("no backup was completed for {age}; see `mqctl backup status`");
         all.push(finding(Severity::Warning, FindingCode::BackupOverdue, message));

@@ -4,6 +4,7 @@ use crate::clock::{self, Clock};
 use crate::forward::{Caller, Router, calls};
 use crate::node::Node;
 use crate::peers::Peers;
+use crate::refusals::NO_LEADER;
 use futures::future::BoxFuture;
 use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, Prospects, RemoteReader, Status};
 use mq_auth::Session;
@@ -135,7 +136,12 @@ impl Cluster for Shell {
                     router.local.replicas.submit_and_wait(QuorumId::CONTROLLER, request).await
                 }
                 Request::Archive { quorum, request } => {
-                    router.call_leader(caller, calls::Archive { quorum, request }).await.map(Reply::Archive)
+                    // A purged partition never gets a leader again, and waiting for one would delay the whole backup.
+                    tokio::select! {
+                        biased;
+                        reply = router.call_leader(caller, calls::Archive { quorum, request }) => reply.map(Reply::Archive),
+                        () = self.until(|image| image.partition(quorum).is_none()) => Err(NO_LEADER),
+                    }
                 }
                 Request::Mark { quorum, marker } => {
                     router.call_leader(caller, calls::Mark { quorum, marker }).await.map(|()| Reply::Marked)

@@ -1,6 +1,7 @@
 //! The node's part in the archive. The procedures are in `mq-archive`, and the stores in `mq-store`.
 
 mod damage;
+mod fence;
 mod health;
 mod keeper;
 mod opening;
@@ -13,6 +14,7 @@ mod watched;
 
 pub(crate) use damage::inspect;
 pub use damage::report_verified;
+pub(crate) use fence::heed_fence;
 pub use health::of_catalog as archive_findings;
 pub(crate) use health::{ArchiveMetrics, findings};
 pub use keeper::promotion_prospects;

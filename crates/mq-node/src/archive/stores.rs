@@ -70,6 +70,8 @@ pub struct Stores {
     pub location: Option<Location>,
     /// `None` unless the store is on the file system of the data directory.
     own_disk: Option<Arc<OwnDisk>>,
+    /// Whether the store is in the data directory, and no other disk is mounted there.
+    pub is_in_data_dir: bool,
     /// The store.
     pub own: Option<Arc<dyn Store>>,
     /// The store with the backups of other clusters, if that is another one.
@@ -119,6 +121,8 @@ impl Stores {
         let is_on_own_disk =
             matches!(&location, Some(Location::Directory(path)) if device(path) == device(data_dir));
         let own_disk = is_on_own_disk.then(|| Arc::new(OwnDisk::new(data_dir.to_owned())));
+        let is_in_data_dir = is_on_own_disk
+            && matches!(&location, Some(Location::Directory(path)) if is_within(path, data_dir));
 
         let failures = Arc::<Failures>::default();
         let own = location.as_ref().map(|it| mq_store::open(it, &options.access)).transpose()?;
@@ -132,6 +136,7 @@ impl Stores {
             own: own.map(|store| watch(store, own_disk.clone())),
             foreign: foreign.map(|store| watch(store, None)),
             own_disk,
+            is_in_data_dir,
             location,
             collect_interval_ms: options.collect_interval_ms,
             images,
@@ -230,6 +235,13 @@ impl Stores {
             self.seen.lock().clone().and_then(Result::err).or(of_upload).or_else(|| self.failures.recent());
         (problem, uploading.iter().map(|(_, view)| view.archive.waiting_bytes).sum())
     }
+}
+
+/// Whether a path, which need not exist yet, leads into this directory, also through links.
+fn is_within(path: &Path, directory: &Path) -> bool {
+    let resolve =
+        |path: &Path| std::path::absolute(path).ok()?.ancestors().find_map(|it| it.canonicalize().ok());
+    resolve(path).zip(resolve(directory)).is_some_and(|(path, directory)| path.starts_with(directory))
 }
 
 /// About how many bytes of a log no object has, if its records are of one size.

@@ -129,7 +129,7 @@ impl PrimaryArchive {
     fn apply(&self, operation: Operation) -> Outcome {
         let own = |key: &str| key.replacen(PRIMARY_ID, ARCHIVE_ID, 1);
         match operation {
-            Operation::Put(key, bytes) if key.contains("/claims/promoted.") => {
+            Operation::Put(key, bytes) if key.contains("/claims/promoted.") || key.ends_with("/fence") => {
                 self.objects.apply(Operation::Put(own(&key), bytes))
             }
             Operation::Put(key, _) | Operation::Delete(key) => panic!("S7: the standby changes {key}"),

@@ -16,11 +16,11 @@ The primary must take scheduled backups into a store that this cluster can read.
 
 pub(crate) const PROMOTE: &str = "\
 Examples:
-  mqctl standby promote --dry-run
   mqctl standby promote --fence
-  mqctl standby promote --fence --min-backup 42
+  mqctl standby promote --min-backup 42
+  mqctl standby promote --rehearsal --dry-run
 
-Without --fence, the primary keeps accepting writes, and both clusters warn. You can repeat the command with --fence later.";
+If the primary appears to be running, the command requires --fence or --rehearsal. After a rehearsal, you can repeat it with --fence.";
 
 pub(crate) const HAND_OVER: &str = "\
 Examples:

@@ -93,9 +93,7 @@ pub(super) async fn wait_for_backup(
     };
     follow(session, progress).await?;
 
-    let status = session.call(session.client.describe_backups()).await?;
-    let all = session.call(session.client.list_backups()).await?;
-    Ok(all.into_iter().rfind(|backup| backup.archive_id == status.archive_id && backup.name == name))
+    session.call(session.client.find_backup(name)).await
 }
 
 /// Returns whether the store is on the broker's disk.
@@ -134,7 +132,7 @@ async fn schedule(
     session.output.print_json(&json::Scheduled { every_ms, keep_ms, dry_run })
 }
 
-fn schedule_text(every_ms: i64, keep_ms: i64) -> String {
+pub(super) fn schedule_text(every_ms: i64, keep_ms: i64) -> String {
     let [every, keep] =
         [every_ms, keep_ms].map(|ms| humantime::format_duration(Duration::from_millis(ms.unsigned_abs())));
     match (every_ms, keep_ms) {

@@ -1,6 +1,6 @@
 //! `mqctl backup restore` and `mqctl backup gaps`.
 
-use super::backup::{follow, progress_of};
+use super::backup::{follow, progress_of, schedule_text};
 use super::backup_read::describe;
 use super::change::{Progress, size};
 use crate::cli::backup::Restore;
@@ -41,6 +41,9 @@ pub(super) async fn restore(session: &Session, args: Restore) -> anyhow::Result<
         if complete {
             wait_for(session, &restore_id, is_full, user_count).await?;
         }
+        if complete && is_full {
+            tell_schedule(session).await;
+        }
         if complete && skip_damaged {
             gaps = tell_gaps(session).await?;
         }
@@ -75,11 +78,7 @@ fn announce(session: &Session, backup: &v1::Backup, user_count: i32, dry_run: bo
 }
 
 async fn wait_for(session: &Session, restore_id: &str, is_full: bool, user_count: i32) -> anyhow::Result<()> {
-    let done = if is_full {
-        "restored; restart the clients, and schedule backups with mqctl backup enable"
-    } else {
-        "restored"
-    };
+    let done = if is_full { "restored; restart the clients" } else { "restored" };
     let progress = async || {
         let status = match session.client.describe_backups().await {
             // Users and their rules come with the last step.
@@ -95,6 +94,23 @@ async fn wait_for(session: &Session, restore_id: &str, is_full: bool, user_count
         })
     };
     follow(session, progress).await
+}
+
+/// The restore has succeeded, so a failure here is not the command's. The restored users may have locked this client out.
+async fn tell_schedule(session: &Session) {
+    match session.client.describe_backups().await {
+        Ok(status) if status.every_ms == 0 => {
+            session.say("no backups are scheduled; see mqctl backup enable");
+        }
+        Ok(status) if status.archive_id.is_empty() => print_message(
+            "warning: the backup schedule is not running, because the cluster has no usable store outside its data \
+             directory; set store.url, and run mqctl backup enable",
+        ),
+        Ok(status) => {
+            session.say(&format!("backups continue {}", schedule_text(status.every_ms, status.keep_ms)));
+        }
+        Err(_) => session.say("check the backup schedule with mqctl backup status"),
+    }
 }
 
 pub(super) async fn cancel(session: &Session, dry_run: bool) -> anyhow::Result<()> {

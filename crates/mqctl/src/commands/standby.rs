@@ -13,8 +13,13 @@ use anyhow::{Context, bail};
 use mq_client::{ClientError, v1};
 use mq_types::printable::printable;
 use std::io::IsTerminal;
+use std::time::Duration;
 
 const UNCHANGED: &str = "nothing was changed";
+
+/// How long a promotion waits for its fence to be written, and the pause between its checks. The cluster serves meanwhile.
+const FENCE_WAIT: Duration = Duration::from_secs(3);
+const FENCE_POLL_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(session: &Session, command: Standby) -> anyhow::Result<()> {
     match command {
@@ -131,6 +136,7 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
 
     let mut request = v1::PromoteStandbyRequest::default();
     request.fence = args.fence;
+    request.rehearsal = args.rehearsal;
     request.min_backup_number = args.required_backup.unwrap_or(0);
     request.accept_incomplete = args.accept_incomplete;
     request.validate_only = dry_run;
@@ -143,6 +149,9 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
     if before.is_some_and(|status| !status.standby) {
         let verb = if dry_run { "would fence" } else { "fencing" };
         session.say(&format!("the cluster is promoted already; {verb} its former primary"));
+        if !dry_run {
+            wait_for_fence(session).await;
+        }
         let backup = begun.backup.unwrap_or_default().into();
         return session.output.print_json(&json::Promoted {
             backup,
@@ -170,6 +179,7 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
             incomplete = args.accept_incomplete;
         }
     }
+    tell_fencing(session, begun.fencing, &args).await;
     let verb = if dry_run { "would have" } else { "has" };
     let text = format!(
         "the cluster {verb} {} of {}",
@@ -180,24 +190,51 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
     session.output.print(&promoted, |_| printable(&text).to_string())
 }
 
-/// Scripts that promote without `--yes` keep working, so only a terminal is asked.
+async fn tell_fencing(session: &Session, is_fencing: bool, args: &Promote) {
+    match (is_fencing, args.change.dry_run) {
+        (true, true) => session.say("would fence the former primary"),
+        (true, false) => wait_for_fence(session).await,
+        (false, _) if args.rehearsal => {
+            session.say("a rehearsal does not fence the primary, so both clusters accept writes");
+        }
+        (false, _) => print_message(
+            "warning: this promotion does not fence the former primary; shut it down, or run mqctl standby promote --fence",
+        ),
+    }
+}
+
+/// Waits until the fence is in the store, so that a former primary which starts after this command finds it.
+async fn wait_for_fence(session: &Session) {
+    let written = async {
+        while !session.client.describe_standby().await?.unfenced_archive_id.is_empty() {
+            tokio::time::sleep(FENCE_POLL_PAUSE).await;
+        }
+        Ok::<(), ClientError>(())
+    };
+    match tokio::time::timeout(FENCE_WAIT, written).await {
+        Ok(Ok(())) => session.say("the former primary is fenced, unless it cannot reach its store"),
+        Ok(Err(_)) => session.say("check with mqctl standby status that the former primary is fenced"),
+        Err(_) => print_message(
+            "warning: the fence could not be written to the store yet, so the former primary may still accept writes; \
+             shut it down. This cluster keeps trying",
+        ),
+    }
+}
+
+/// `--fence` is a decision already, so only a terminal is asked. Without a flag, the broker refuses the promotion.
 fn confirm_despite_primary(
     session: &Session,
     status: &v1::DescribeStandbyResponse,
     args: &Promote,
 ) -> anyhow::Result<()> {
     // A required backup is that of a hand-over, which the standby may not have seen yet.
-    if !status.primary_alive || status.promoting || args.required_backup.is_some() {
+    if !args.fence || !status.primary_alive || status.promoting || args.required_backup.is_some() {
         return Ok(());
     }
-    let effect = if args.fence {
-        "It will be fenced, and its later writes are lost"
-    } else {
-        "Both clusters will accept writes"
-    };
     let age_seconds = status.lag_ms.unwrap_or(0) / 1_000;
     let warning = format!(
-        "The primary may still be running: it took a backup {age_seconds} s ago, and has not handed over. {effect}."
+        "The primary may still be running: it took a backup {age_seconds} s ago, and has not handed over. It will be \
+         fenced, and its later writes are lost."
     );
     if args.change.dry_run || args.yes || !std::io::stdin().is_terminal() {
         session.say(&warning);

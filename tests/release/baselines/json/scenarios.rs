@@ -272,13 +272,7 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
 
 /// Objects that are corrupt keep a restore under way, and then a store that takes no manifest keeps a backup so.
 fn backups(runs: &mut Runs, data_dir: &Path) {
-    runs.ok(&[
-        "backup create --name one",
-        "backup enable",
-        "backup disable",
-        "backup list",
-        "store claim --yes",
-    ]);
+    runs.ok(&["backup create --name one", "backup list", "store claim --yes"]);
     let status = runs.until("backup status", &["/last_backup_at_ms"]);
     let archive = data_dir.join("archive").join(status["archive_id"].as_str().expect("it is text"));
     for path in crate::archive::files(&archive, "/logs/") {
@@ -320,7 +314,7 @@ fn standby(runs: &mut Runs, store: &Path) {
         mqd
     });
     runs.target = primary.local_option();
-    runs.ok(&["topic create t -p 1", "backup create"]);
+    runs.ok(&["topic create t -p 1", "backup create", "backup enable", "backup disable"]);
     runs.target = standby.local_option();
     runs.ok(&["topic create old -p 1", "standby start --replace --yes", "standby stop --dry-run"]);
     assert!(standby.terminate().success());

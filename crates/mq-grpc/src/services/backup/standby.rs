@@ -5,8 +5,9 @@ use crate::call::Call;
 use crate::services::describe::signed;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
+use mq_broker::api::invalid;
 use mq_broker::image::Backup;
-use mq_broker::{BackupsOverview, PromotionOptions};
+use mq_broker::{BackupsOverview, Fencing, PromotionOptions};
 use mq_proto::v1;
 
 fn message_of(backup: &Backup) -> v1::StandbyBackup {
@@ -55,7 +56,7 @@ pub(super) async fn describe_standby(
         response.work = Some(work(restore_id(restore.token), status.restore));
         response.promoting = standby.promotion.is_some();
         response.primary_retired = standby.begun.is_retired;
-        response.primary_alive = standby.is_primary_alive(mq_broker::wall_ms());
+        response.primary_alive = standby.begun.is_primary_alive(mq_broker::wall_ms());
     } else if let Some(promoted) = &catalog.promoted {
         response.promoted = Some(message_of(&promoted.backup));
         response.promoted_incomplete = promoted.is_incomplete;
@@ -67,15 +68,21 @@ pub(super) async fn promote_standby(
     call: &Call,
     request: v1::PromoteStandbyRequest,
 ) -> Answer<v1::PromoteStandbyResponse> {
+    let fencing = match (request.fence, request.rehearsal) {
+        (true, true) => return Err(invalid("rehearsal", "it cannot be combined with fence").into()),
+        (true, false) => Fencing::Fence,
+        (false, true) => Fencing::Rehearsal,
+        (false, false) => Fencing::Undecided,
+    };
     let options = PromotionOptions {
         backup_number_min: not_negative("min_backup_number", request.min_backup_number)?,
         accepts_incomplete: request.accept_incomplete,
-        fences: request.fence,
+        fencing,
     };
     let begun = call.broker.backups().promote_standby(options, request.validate_only).await?;
     let mut response = v1::PromoteStandbyResponse::default();
     response.backup = Some(message_of(&begun.backup));
-    response.fencing = request.fence;
+    response.fencing = begun.fences;
     response.problem = begun.problem.map(|problem| problem.to_string()).unwrap_or_default();
     Ok(response)
 }

@@ -3,12 +3,12 @@ import { end } from "../cluster";
 import { expect, expectUsable, test } from "../fixtures";
 
 test("the overview shows the last backup, what waits for upload, and a store that fails", async ({ page, cluster }) => {
-  await cluster.start();
+  await cluster.start({ environment: { MQ__STORE__URL: "store" } });
   for (const line of ["topic create t -p 1", "backup create", "backup enable", "produce t one"]) cluster.mqctl(line);
   await page.goto(cluster.url);
   await expect(page.locator("main")).toContainText(/Last backup\s*\d.* ago.*Waiting for upload\s*[1-9]/);
   await expect(page.getByText("on the broker’s disk")).toBeVisible();
-  renameSync(`${cluster.directory}/1/archive`, `${cluster.directory}/unmounted`);
+  renameSync(`${cluster.directory}/store`, `${cluster.directory}/unmounted`);
   await expect(page.getByText("has problems")).toBeVisible({ timeout: 60_000 });
   await expect(page.getByText("STORE_FAILING")).toBeVisible();
   await expectUsable(page);
@@ -26,6 +26,6 @@ test("the overview shows the lag of a standby until it is promoted", async ({ pa
   await expect(page.locator("main")).toContainText(/following\s*Lag behind the primary\s*\d/);
   await expect(page.locator("main")).toContainText(`Applied backup${cluster.json("standby status").applied.number}`);
   await expectUsable(page);
-  cluster.mqctl("standby promote");
+  cluster.mqctl("standby promote --fence");
   await expect(page.getByText("Lag behind the primary")).toBeHidden();
 });

@@ -13,6 +13,14 @@ impl Schedule {
     /// For how long scheduled backups are kept unless an operator says otherwise, in ms.
     pub const KEEP_MS_DEFAULT: u64 = 7 * 24 * 60 * 60 * 1_000;
 
+    /// The schedule that continues the one that a backup has recorded; `None`: its cluster had none.
+    pub fn inherited(every_ms: u64, keep_ms: u64) -> Option<Schedule> {
+        // The backups of a cluster below level 15 do not say for how long they are kept.
+        let default_ms = Schedule::KEEP_MS_DEFAULT.min(every_ms.saturating_mul(Schedule::KEPT_COUNT_MAX));
+        let keep_ms = if keep_ms > 0 { keep_ms } else { default_ms };
+        (every_ms > 0).then_some(Schedule { every_ms, keep_ms, since_ms: 0 })
+    }
+
     /// The age of the last backup that this interval no longer explains.
     pub fn overdue_after_ms(every_ms: u64) -> u64 {
         every_ms.saturating_mul(2).saturating_add(OVERDUE_SLACK_MS)

@@ -1,7 +1,7 @@
 //! What the catalog says about a standby, and about a primary that hands over to one.
 
 use crate::api::{Error, invalid};
-use crate::image::{Backup, Catalog, HandOver, Image, Restore, SavedMetadata, Schedule, Standby};
+use crate::image::{Backup, Catalog, HandOver, Image, Restore, SavedMetadata, Schedule, Standby, Step};
 use mq_types::Index;
 use std::fmt;
 
@@ -110,12 +110,6 @@ impl Standby {
             && numbers.is_some_and(|(wanted, applied)| applied.number >= wanted.backup_number)
     }
 
-    /// Whether the newest known backup is recent, and shows a primary that accepts writes.
-    pub fn is_primary_alive(&self, now_ms: i64) -> bool {
-        let age_ms = now_ms.saturating_sub(self.begun.backup.taken_at_ms).max(0).unsigned_abs();
-        !self.begun.is_retired && age_ms <= Schedule::overdue_after_ms(self.begun.every_ms)
-    }
-
     /// Whether a promotion is asked for that goes ahead even if a step cannot be finished.
     pub fn is_promotion_forced(&self) -> bool {
         self.promotion.is_some_and(|wanted| wanted.accepts_incomplete)
@@ -142,6 +136,16 @@ impl Standby {
     pub fn lag_ms(&self, now_ms: i64) -> u64 {
         let then_ms = self.applied().map_or(self.since_ms, |backup| backup.taken_at_ms);
         now_ms.saturating_sub(then_ms).max(0).unsigned_abs()
+    }
+}
+
+impl Step {
+    /// Whether the primary may still be accepting writes, if this step has its newest backup. Only an overdue backup suggests
+    /// that it has stopped, and without a schedule none is ever overdue.
+    pub fn is_primary_alive(&self, now_ms: i64) -> bool {
+        let age_ms = now_ms.saturating_sub(self.backup.taken_at_ms).max(0).unsigned_abs();
+        let is_overdue = self.every_ms > 0 && age_ms > Schedule::overdue_after_ms(self.every_ms);
+        !self.is_retired && !is_overdue
     }
 }
 

@@ -14,6 +14,12 @@ impl Catalog {
         self.hand_over.is_some() && self.successor.as_ref().is_some_and(|successor| successor.fences)
     }
 
+    /// Whether a standby may be following this cluster, and could still fence it. A standby only reads the store, so any
+    /// cluster with a backup may have one.
+    pub fn may_be_fenced(&self) -> bool {
+        self.last_backup().is_some() && self.standby().is_none() && !self.is_fenced()
+    }
+
     /// Whether a notice would change this catalog. A notice that fences outranks a later one that does not.
     pub fn is_news(&self, notice: &Successor) -> bool {
         let rank = |successor: &Successor| (successor.fences, successor.at_ms);
