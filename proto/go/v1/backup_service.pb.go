@@ -638,6 +638,7 @@ func (x *ScheduleBackupsResponse) GetKeepMs() int64 {
 
 type ListBackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // only this cluster's backup with this name, which needs one request to the store; empty: all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -670,6 +671,13 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
 	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListBackupsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 type ListBackupsResponse struct {
@@ -1776,7 +1784,7 @@ type DescribeStandbyResponse struct {
 	HandedOver         bool                   `protobuf:"varint,10,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`                          // this primary refuses writes
 	Writable           bool                   `protobuf:"varint,11,opt,name=writable,proto3" json:"writable,omitempty"`                                                // this cluster is a primary that accepts writes
 	PrimaryRetired     bool                   `protobuf:"varint,12,opt,name=primary_retired,json=primaryRetired,proto3" json:"primary_retired,omitempty"`              // the primary of this standby refuses writes, so its backups have no new records
-	PrimaryAlive       bool                   `protobuf:"varint,13,opt,name=primary_alive,json=primaryAlive,proto3" json:"primary_alive,omitempty"`                    // the primary of this standby has recently taken a backup, and accepted writes then
+	PrimaryAlive       bool                   `protobuf:"varint,13,opt,name=primary_alive,json=primaryAlive,proto3" json:"primary_alive,omitempty"`                    // the primary accepted writes at its last backup, which is recent or was not scheduled
 	SuccessorArchiveId string                 `protobuf:"bytes,14,opt,name=successor_archive_id,json=successorArchiveId,proto3" json:"successor_archive_id,omitempty"` // a standby of this cluster that was promoted; empty: none is known
 	UnfencedArchiveId  string                 `protobuf:"bytes,15,opt,name=unfenced_archive_id,json=unfencedArchiveId,proto3" json:"unfenced_archive_id,omitempty"`    // the former primary of this cluster, if it may still accept writes
 	unknownFields      protoimpl.UnknownFields
@@ -1923,7 +1931,8 @@ type PromoteStandbyRequest struct {
 	MinBackupNumber  int64                  `protobuf:"varint,1,opt,name=min_backup_number,json=minBackupNumber,proto3" json:"min_backup_number,omitempty"`  // fail unless this backup or a later one can be applied
 	AcceptIncomplete bool                   `protobuf:"varint,2,opt,name=accept_incomplete,json=acceptIncomplete,proto3" json:"accept_incomplete,omitempty"` // go ahead even if the standby cannot finish applying a backup
 	ValidateOnly     bool                   `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	Fence            bool                   `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"` // make the former primary refuse writes when it sees the promotion in the store; may be sent again later
+	Fence            bool                   `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`         // fence the former primary even if it may still be running; may be sent after a rehearsal
+	Rehearsal        bool                   `protobuf:"varint,5,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"` // do not fence the primary, so that both clusters accept writes
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1986,11 +1995,18 @@ func (x *PromoteStandbyRequest) GetFence() bool {
 	return false
 }
 
+func (x *PromoteStandbyRequest) GetRehearsal() bool {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return false
+}
+
 type PromoteStandbyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Backup        *StandbyBackup         `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`    // the backup whose state the cluster will have
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`  // why a newer backup may exist and is not applied; empty: there is none
-	Fencing       bool                   `protobuf:"varint,3,opt,name=fencing,proto3" json:"fencing,omitempty"` // the request to fence was accepted; a broker of version 0.14 ignores it
+	Fencing       bool                   `protobuf:"varint,3,opt,name=fencing,proto3" json:"fencing,omitempty"` // the promotion fences the former primary; never below level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2205,8 +2221,9 @@ const file_mq_v1_backup_service_proto_rawDesc = "" +
 	"\n" +
 	"\b_keep_ms\"2\n" +
 	"\x17ScheduleBackupsResponse\x12\x17\n" +
-	"\akeep_ms\x18\x01 \x01(\x03R\x06keepMs\"\x14\n" +
-	"\x12ListBackupsRequest\">\n" +
+	"\akeep_ms\x18\x01 \x01(\x03R\x06keepMs\"(\n" +
+	"\x12ListBackupsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\">\n" +
 	"\x13ListBackupsResponse\x12'\n" +
 	"\abackups\x18\x01 \x03(\v2\r.mq.v1.BackupR\abackups\"\\\n" +
 	"\x13VerifyBackupRequest\x121\n" +
@@ -2291,12 +2308,13 @@ const file_mq_v1_backup_service_proto_rawDesc = "" +
 	"\rprimary_alive\x18\r \x01(\bR\fprimaryAlive\x120\n" +
 	"\x14successor_archive_id\x18\x0e \x01(\tR\x12successorArchiveId\x12.\n" +
 	"\x13unfenced_archive_id\x18\x0f \x01(\tR\x11unfencedArchiveIdB\t\n" +
-	"\a_lag_ms\"\xab\x01\n" +
+	"\a_lag_ms\"\xc9\x01\n" +
 	"\x15PromoteStandbyRequest\x12*\n" +
 	"\x11min_backup_number\x18\x01 \x01(\x03R\x0fminBackupNumber\x12+\n" +
 	"\x11accept_incomplete\x18\x02 \x01(\bR\x10acceptIncomplete\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x14\n" +
-	"\x05fence\x18\x04 \x01(\bR\x05fence\"z\n" +
+	"\x05fence\x18\x04 \x01(\bR\x05fence\x12\x1c\n" +
+	"\trehearsal\x18\x05 \x01(\bR\trehearsal\"z\n" +
 	"\x16PromoteStandbyResponse\x12,\n" +
 	"\x06backup\x18\x01 \x01(\v2\x14.mq.v1.StandbyBackupR\x06backup\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x18\n" +

@@ -52,7 +52,7 @@ type BackupServiceClient interface {
 	// For: operators.
 	// Needs: an administrator.
 	CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (*CreateBackupResponse, error)
-	// Sets how often backups are taken, and for how long they are kept.
+	// Sets how often backups are taken, and for how long they are kept. The store must be outside the broker's data directory.
 	// For: operators.
 	// Needs: an administrator.
 	ScheduleBackups(ctx context.Context, in *ScheduleBackupsRequest, opts ...grpc.CallOption) (*ScheduleBackupsResponse, error)
@@ -105,6 +105,7 @@ type BackupServiceClient interface {
 	// Needs: describe cluster.
 	DescribeStandby(ctx context.Context, in *DescribeStandbyRequest, opts ...grpc.CallOption) (*DescribeStandbyResponse, error)
 	// Begins to turn this standby into a primary with the state of the newest backup. DescribeStandby shows when that is done.
+	// The promotion fences the former primary. If that may still be running, the call fails without `fence` or `rehearsal`.
 	// For: operators.
 	// Needs: an administrator.
 	PromoteStandby(ctx context.Context, in *PromoteStandbyRequest, opts ...grpc.CallOption) (*PromoteStandbyResponse, error)
@@ -307,7 +308,7 @@ type BackupServiceServer interface {
 	// For: operators.
 	// Needs: an administrator.
 	CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error)
-	// Sets how often backups are taken, and for how long they are kept.
+	// Sets how often backups are taken, and for how long they are kept. The store must be outside the broker's data directory.
 	// For: operators.
 	// Needs: an administrator.
 	ScheduleBackups(context.Context, *ScheduleBackupsRequest) (*ScheduleBackupsResponse, error)
@@ -360,6 +361,7 @@ type BackupServiceServer interface {
 	// Needs: describe cluster.
 	DescribeStandby(context.Context, *DescribeStandbyRequest) (*DescribeStandbyResponse, error)
 	// Begins to turn this standby into a primary with the state of the newest backup. DescribeStandby shows when that is done.
+	// The promotion fences the former primary. If that may still be running, the call fails without `fence` or `rehearsal`.
 	// For: operators.
 	// Needs: an administrator.
 	PromoteStandby(context.Context, *PromoteStandbyRequest) (*PromoteStandbyResponse, error)

@@ -54,7 +54,7 @@ pub(super) fn contents(brokers: &Cluster, topic: &str) -> String {
     brokers.ok(&format!("consume {topic} -o start:end -f %o:%v,"))
 }
 
-fn assert_refuses_writes(brokers: &Cluster) {
+fn assert_refuses_writes(brokers: &Cluster, why: &str) {
     let lines = [
         "topic trim t --to 1 --yes",
         "topic create u",
@@ -63,7 +63,7 @@ fn assert_refuses_writes(brokers: &Cluster) {
         "user delete ann --yes",
     ];
     for line in lines {
-        brokers.refused(&format!("{line} -X request.timeout.ms=1500"), "handed over");
+        brokers.refused(&format!("{line} -X request.timeout.ms=1500"), why);
     }
 }
 
@@ -273,10 +273,14 @@ fn a_switchover_and_the_way_back_lose_nothing() {
     };
     run(&first, &["standby hand-over --yes", "standby hand-over --cancel --yes", "produce t second"]);
     run(&first, &["user create ann --generate-password", "consume t -g g -n 1"]);
-    switch(&first, &second);
+    first.ok("standby hand-over --yes");
     restart(&mut first);
-    assert_refuses_writes(&first);
+    assert_refuses_writes(&first, "handed over");
     wait_for_finding(&first, "HANDED_OVER", true);
+
+    switch(&first, &second);
+    assert!(!wait_for_finding(&first, "REPLACED", true).contains("HANDED_OVER"));
+    assert_refuses_writes(&first, "its standby was promoted");
 
     run(&second, &["produce t third", "user delete ann --yes", "consume t -g g -n 1", "backup create"]);
     let start = format!("standby start --archive {}", archive_of(&second));

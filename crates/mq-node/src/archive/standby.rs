@@ -24,7 +24,8 @@ fn of_hand_over(catalog: &Catalog) -> Option<Finding> {
     let message = "writes are refused because of a switchover; promote the standby, or run \
         `mqctl standby hand-over --cancel`";
     let finding = Finding::new(Severity::Warning, FindingCode::HandedOver, SUBJECT, message.to_owned());
-    catalog.hand_over.as_ref().is_some_and(|it| !it.backup_name.is_empty()).then_some(finding)
+    // Once the standby is promoted, the finding about the successor has the advice.
+    (catalog.hand_over.is_some() && !catalog.is_fenced()).then_some(finding)
 }
 
 fn of_successor(catalog: &Catalog) -> Option<Finding> {

@@ -164,7 +164,7 @@ async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
         first["topics"],
         json!([{
             "name": "t", "created": true, "configs_changed": [], "configs_left_out": [],
-            "configs_updated": [], "configs_differing": [], "configs_error": null
+            "configs_updated": [], "configs_differing": [], "configs_keeping_less": [], "configs_error": null
         }])
     );
     assert_eq!(mqctl.ok("consume t -o start:end -f %o%v,").await, "10a,11b,14c,17d,18e,");

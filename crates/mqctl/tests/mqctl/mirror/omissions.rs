@@ -46,8 +46,7 @@ async fn a_cleanup_policy_that_cannot_be_copied_safely_fails_the_run() {
     kafka.state().configs = vec![("cleanup.policy", "compact")];
     assert!(mqctl.fails(1, &kafka.mirror("")).await.contains("--without retention"));
     mqctl.ok(&kafka.mirror("--without retention")).await;
-    mqctl.ok("topic alter t --set cleanup.policy=compact --yes").await;
-    mqctl.ok(&kafka.mirror("")).await;
+    assert_eq!(mqctl.json("topic list").await[0]["configs"]["cleanup.policy"], "delete");
 }
 
 #[tokio::test(flavor = "multi_thread")]
