@@ -10,6 +10,8 @@ const COMMAND: u8 = 4;
 pub const FRAMES_MAX_COUNT: usize = 1_024;
 /// The largest command, and the largest message of a socket that only receives.
 pub const COMMAND_BYTES_MAX: usize = 65 << 10;
+/// The largest frame that is skipped. A larger size is taken for garbage, behind which no message would be found.
+const SKIPPED_BYTES_MAX: u64 = 4 << 30;
 
 /// What a peer sends after its greeting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +42,9 @@ pub struct Decoder {
     /// The frames of the message that is not complete yet.
     frames: Vec<Bytes>,
     size_bytes: usize,
+    /// Whether further frames belong to a message that is skipped, and how much of its current frame has yet to arrive.
+    is_skipping: bool,
+    skipped_bytes: u64,
 }
 
 impl Decoder {
@@ -48,20 +53,40 @@ impl Decoder {
         self.size_bytes
     }
 
+    /// After an error of [`Decoder::decode`], discards the message that exceeds a limit, so that decoding continues behind
+    /// it. Returns false if the error has another cause.
+    pub fn skip_message(&mut self, input: &[u8]) -> bool {
+        let can_skip = match input.split_first() {
+            Some((flags, mut rest)) if flags & !(LONG | MORE) == 0 => {
+                flags & LONG == 0 || !rest.try_get_u64().is_ok_and(|size| size > SKIPPED_BYTES_MAX)
+            }
+            _ => false,
+        };
+        if can_skip {
+            *self = Decoder { is_skipping: true, ..Decoder::default() };
+        }
+        can_skip
+    }
+
     /// Takes the next message or command out of `input`; `None`: more must arrive. A command may come within a message.
     ///
     /// # Errors
-    /// Nothing more can be decoded.
+    /// Nothing more can be decoded, unless [`Decoder::skip_message`] succeeds.
     pub fn decode(
         &mut self,
         input: &mut BytesMut,
         message_bytes_max: usize,
     ) -> Result<Option<Traffic>, BadFrame> {
         loop {
+            let arrived_bytes = self.skipped_bytes.min(input.len() as u64);
+            input.advance(arrived_bytes as usize);
+            self.skipped_bytes -= arrived_bytes;
+
             let mut rest = &input[..];
             let Ok(flags) = rest.try_get_u8() else { return Ok(None) };
             let (held_bytes, bytes_max) = match flags & !LONG {
                 COMMAND => (0, COMMAND_BYTES_MAX),
+                0 | MORE if self.is_skipping => (0, usize::try_from(SKIPPED_BYTES_MAX).unwrap_or(usize::MAX)),
                 0 | MORE if self.frames.len() == FRAMES_MAX_COUNT => return Err(BadFrame::TooManyFrames),
                 0 | MORE => (self.size_bytes, message_bytes_max),
                 _ => return Err(BadFrame::Malformed),
@@ -71,6 +96,11 @@ impl Decoder {
             };
             if size_bytes.saturating_add(held_bytes as u64) > bytes_max as u64 {
                 return Err(BadFrame::TooLarge(bytes_max));
+            }
+            if self.is_skipping && flags & COMMAND == 0 {
+                input.advance(input.len() - rest.len());
+                (self.is_skipping, self.skipped_bytes) = (flags & MORE != 0, size_bytes);
+                continue;
             }
             if rest.len() < size_bytes as usize {
                 return Ok(None);

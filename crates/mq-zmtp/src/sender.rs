@@ -2,18 +2,22 @@
 //!
 //! Nothing is sent to such a socket unless it waits for that. If its program has exited, its kernel would answer with a reset, and discard
 //! what it has not sent yet.
+//!
+//! A message that can never be stored is skipped. Closing the connection would tell the sender's program nothing, and would also
+//! lose the messages behind it.
 
-use crate::frames::Traffic;
+use crate::frames::{BadFrame, Traffic};
 use crate::handshake::Peer;
 use crate::message::to_record;
-use crate::socket::{End, Input, Output, refused};
+use crate::socket::{End, Input, Output, error_of, refused};
 use bytes::{BufMut, BytesMut};
 use futures::future::join_all;
+use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::config::TopicConfig;
 use mq_broker::image::Topic;
 use mq_broker::{BrokerSession, ResolvedPartition, wall_ms};
-use mq_port::{Connection, Pool, RequestPermit};
+use mq_port::{Connection, Overdraft, Pool, RequestPermit};
 use mq_types::batch::Record;
 use mq_types::partitioner::partition_for_key;
 use std::collections::BTreeMap;
@@ -29,9 +33,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 const READ_BYTES_MAX: usize = 960 << 10;
 /// A connection reads this much, and keeps this much of an unfinished message, outside the memory for requests.
 const FREE_BYTES: usize = 32 << 10;
+/// A busy connection has memory for a message of this size. It takes more only while a larger one arrives.
+const ORDINARY_BYTES: usize = 1 << 20;
 /// So many frames are stored at once. An empty one has 2 bytes, and about 100 as a record.
 const FRAMES_AT_ONCE_MAX_COUNT: usize = 8_192;
-/// How long the rest of a message that takes of the memory for requests may be in coming.
+/// How long the rest of a message that takes of the memory for requests, or its next [`ORDINARY_BYTES`], may be in coming.
 const MESSAGE_WAIT: Duration = Duration::from_secs(30);
 /// A sender whose next PING is due hears this often from a broker that does not read. Otherwise it would connect again, and
 /// lose what is on its way.
@@ -60,6 +66,8 @@ pub(crate) async fn serve(
 ) -> Result<Infallible, End> {
     peer.ready(&mut output).await?;
     let (pings, is_reading) = (&watch::Sender::new(None), &watch::Sender::new(true));
+    // The built-in `max.message.bytes` is Kafka's, and ZeroMQ has no limit.
+    let broker = &peer.broker.clone().waiving_default_size_limit();
     let writing = async {
         tokio::pin!(closing);
         tokio::select! {
@@ -74,7 +82,7 @@ pub(crate) async fn serve(
     tokio::select! {
         biased;
         () = writing => Err(refused("its last messages could not be stored before the connection was closed")),
-        ended = Sender { broker: &peer.broker, topic, pool, connection, input, pings, is_reading }.run() => ended,
+        ended = Sender { broker, topic, pool, connection, input, pings, is_reading }.run() => ended,
     }
 }
 
@@ -113,19 +121,19 @@ async fn send_pongs(
 impl Sender<'_> {
     async fn run(mut self) -> Result<Infallible, End> {
         let (mut memory, mut late_at): (Option<RequestPermit>, _) = (None, Instant::now() + MESSAGE_WAIT);
+        let (budget, mut large_memory) = (&self.pool.request_budget, None);
         loop {
             let topic = self.broker.topic(self.topic).map_err(End::Refused)?;
+            let config = TopicConfig::of(&topic).waiving_default_size_limit(true);
             let message_bytes_max =
-                (TopicConfig::of(&topic).max_message_bytes as usize).min(self.pool.limits.request_bytes_max);
+                (config.max_message_bytes as usize).min(self.pool.limits.request_bytes_max);
+            let memory_for =
+                |size_bytes: usize| (size_bytes + 2 * READ_BYTES_MAX).min(budget.message_bytes_max());
+            let (ordinary_bytes, held_before) = (memory_for(ORDINARY_BYTES), self.held_bytes());
             // Most rounds of a slow sender need no permit.
             let mut outcome = self.read(FREE_BYTES);
             if memory.is_none() && self.held_bytes() >= FREE_BYTES {
-                memory = Some(
-                    self.pool
-                        .request_budget
-                        .acquire(self.connection, message_bytes_max + 2 * READ_BYTES_MAX)
-                        .await,
-                );
+                memory = Some(budget.acquire(self.connection, ordinary_bytes).await);
                 late_at = Instant::now() + MESSAGE_WAIT;
             }
             if memory.is_some() {
@@ -135,6 +143,18 @@ impl Sender<'_> {
                 late_at = Instant::now() + MESSAGE_WAIT;
             }
             outcome?;
+            if self.held_bytes() < ORDINARY_BYTES && large_memory.take().is_some() {
+                self.input.buffer = BytesMut::from(&self.input.buffer[..]);
+            }
+            if self.held_bytes() >= ORDINARY_BYTES && large_memory.is_none() {
+                let more_bytes = memory_for(message_bytes_max).saturating_sub(ordinary_bytes);
+                large_memory = Some(
+                    budget.acquire_another(self.connection, more_bytes, &mut Overdraft::default()).await,
+                );
+            }
+            if self.held_bytes() / ORDINARY_BYTES > held_before / ORDINARY_BYTES {
+                late_at = Instant::now() + MESSAGE_WAIT;
+            }
             if self.held_bytes() < FREE_BYTES {
                 (self.input.buffer, memory) = (BytesMut::from(&self.input.buffer[..]), None);
             }
@@ -199,6 +219,13 @@ impl Sender<'_> {
                 }
                 Ok(Some(Traffic::Command(..))) => {}
                 Ok(None) => break,
+                Err(bad)
+                    if bad != BadFrame::Malformed && self.input.decoder.skip_message(&self.input.buffer) =>
+                {
+                    let error = error_of(bad);
+                    self.broker.count_rejection(&error);
+                    self.report_skipped(&error);
+                }
                 Err(bad) => decoded = Err(bad),
             }
         }
@@ -209,7 +236,16 @@ impl Sender<'_> {
         let store = |(partition, records): (u32, Vec<Record>)| async move {
             publishing.store_in_order(&ResolvedPartition::of(topic, partition.into())?, &records).await
         };
-        join_all(by_partition.into_iter().map(store)).await.into_iter().collect::<Result<(), _>>()?;
+        for stored in join_all(by_partition.into_iter().map(store)).await {
+            stored?.inspect(|error| self.report_skipped(error));
+        }
         Ok(decoded.map(|()| frames_count > 0)?)
+    }
+
+    fn report_skipped(&self, error: &Error) {
+        let (address, topic) = (self.connection.session.address, self.topic);
+        self.pool.warn(&format!(
+            "a message of the ZeroMQ socket at {address} is discarded, because topic {topic} cannot store it: {error}"
+        ));
     }
 }

@@ -40,14 +40,16 @@ impl From<Error> for End {
 
 impl From<BadFrame> for End {
     fn from(bad: BadFrame) -> End {
-        match bad {
-            BadFrame::TooLarge(max) => End::Refused(Error::BatchTooLarge {
-                limit: SizeLimit::Batch,
-                size_bytes: None,
-                max_bytes: max as u64,
-            }),
-            other => refused(other),
+        End::Refused(error_of(bad))
+    }
+}
+
+pub(crate) fn error_of(bad: BadFrame) -> Error {
+    match bad {
+        BadFrame::TooLarge(max) => {
+            Error::BatchTooLarge { limit: SizeLimit::Batch, size_bytes: None, max_bytes: max as u64 }
         }
+        other => invalid("message", other),
     }
 }
 

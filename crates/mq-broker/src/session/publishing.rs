@@ -116,11 +116,17 @@ impl PublishCalls<'_> {
     }
 
     /// Stores records in their order, however long that takes, for a client that cannot be told of a failure. A record
-    /// may be stored twice if its partition has no leader for half a minute.
+    /// may be stored twice if its partition has no leader for half a minute. A record that is too large, or lacks a
+    /// required key, is skipped. Returns the error of the first such record.
     ///
     /// # Errors
-    /// The broker stops, or a record can never be stored. Those before it are stored.
-    pub async fn store_in_order(self, to: &ResolvedPartition, mut records: &[Record]) -> Result<(), Error> {
+    /// The broker stops, or the topic takes no more records of this client. The earlier ones are stored.
+    pub async fn store_in_order(
+        self,
+        to: &ResolvedPartition,
+        mut records: &[Record],
+    ) -> Result<Option<Error>, Error> {
+        let mut skipped = None;
         self.client.charge(Meter::BytesIn, records.iter().map(record_bytes).sum());
         let may_pass = |reason: ErrorReason| reason.is_transient() || reason == ErrorReason::QueueFull;
         while !records.is_empty() {
@@ -136,10 +142,14 @@ impl PublishCalls<'_> {
             records = &records[receipts.partition_point(Receipt::is_stored)..];
             match self.client.count_if_error(outcome) {
                 Err(error) if may_pass(error.reason()) => tokio::time::sleep(jittered(RETRY_PAUSE)).await,
+                Err(error @ (Error::BatchTooLarge { .. } | Error::InvalidRequest { field: "key", .. })) => {
+                    skipped.get_or_insert(error);
+                    records = &records[1..];
+                }
                 outcome => outcome?,
             }
         }
-        Ok(())
+        Ok(skipped)
     }
 
     async fn queue(self, to: &ResolvedPartition, records: &[Record]) -> Result<Vec<Receipt>, Error> {

@@ -62,7 +62,7 @@ impl Both {
             value: value.map(Into::into),
             headers: headers.collect(),
         };
-        broker.publishing().store_in_order(&to, &[record]).await.expect("the topic takes it");
+        assert_eq!(broker.publishing().store_in_order(&to, &[record]).await, Ok(None));
     }
 }
 

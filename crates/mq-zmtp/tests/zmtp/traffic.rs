@@ -3,6 +3,8 @@
 use crate::socket::{Socket, greeting, serve, socket_type, start};
 use mq_zmtp::frames::Traffic;
 
+const MIB: usize = 1 << 20;
+
 #[tokio::test]
 async fn a_worker_that_goes_loses_only_what_it_has_confirmed() {
     let mut server = start().await;
@@ -101,17 +103,66 @@ async fn a_bad_frame_ends_its_connection_and_the_messages_before_it_are_stored()
     let address = serve(&mut server, "t").await;
     let mut worker = Socket::connect(address, "PULL").await;
     Socket::connect(address, "PUSH").await.write(b"\x01\x0aunfinished\0\x09val").await;
-    for bad in [
-        &b"\x02\xff\xff\xff\xff\xff\xff\xff\xff"[..],
-        b"\x06\0\0\0\0\0\x10\0\0",
-        b"\x80\0",
-        b"\x04\0",
-        &[1, 0].repeat(1_025),
-    ] {
+    for bad in [&b"\x02\xff\xff\xff\xff\xff\xff\xff\xff"[..], b"\x06\0\0\0\0\0\x10\0\0", b"\x80\0", b"\x04\0"]
+    {
         let mut push = Socket::connect(address, "PUSH").await;
         push.write(&[b"\0\x06before", bad, b"\0\x05after"].concat()).await;
         assert_eq!((push.next().await, worker.receive().await.as_str()), (None, "before"));
     }
+}
+
+#[tokio::test]
+async fn a_message_above_the_default_of_kafka_arrives_also_through_an_existing_topic() {
+    let mut server = start().await;
+    server.local().publishing().open_topic("existing", Some(1), [].into()).await.unwrap();
+    for topic in ["new", "existing"] {
+        let address = serve(&mut server, topic).await;
+        let mut push = Socket::connect(address, "PUSH").await;
+        let (mut worker, mut subscriber) =
+            (Socket::connect(address, "old PULL").await, Socket::connect(address, "SUB").await);
+        subscriber.command("SUBSCRIBE", b"").await;
+        subscriber.ping().await;
+        let in_frames = vec!["y".repeat(MIB / 2); 5].join("|");
+        let messages = ["x".repeat(2 * MIB), "behind".to_owned(), in_frames, "z".repeat(6 * MIB)];
+        for message in &messages {
+            push.send(message).await;
+        }
+        for message in &messages {
+            assert!(worker.receive().await == *message && subscriber.receive().await == *message);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_cannot_be_stored_is_counted_and_those_behind_it_arrive() {
+    let mut server = start().await;
+    let configs = [("max.message.bytes", "2000"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    server.local().publishing().open_topic("t", Some(1), configs).await.unwrap();
+    let address = serve(&mut server, "t").await;
+    let (mut push, mut subscriber) =
+        (Socket::connect(address, "PUSH").await, Socket::connect(address, "SUB").await);
+    subscriber.command("SUBSCRIBE", b"").await;
+    subscriber.ping().await;
+    let refused = [
+        format!("key|{}", "x".repeat(3 * MIB)),
+        format!("key|{}|further|frames", "x".repeat(3_000)),
+        // Too large only with the overhead of a record.
+        format!("key|{}", "x".repeat(1_990)),
+        "key|".repeat(1_100),
+        "no key".to_owned(),
+    ];
+    for (number, message) in refused.iter().enumerate() {
+        push.send(message).await;
+        push.send(&format!("{number}|behind")).await;
+    }
+    for number in 0..refused.len() {
+        assert_eq!(subscriber.receive().await, format!("{number}|behind"));
+    }
+    let page = server.broker.metrics().encode();
+    let errors = page.lines().filter(|line| line.starts_with("mq_errors_total"));
+    let counts = errors.map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap());
+    assert_eq!(counts.sum::<usize>(), refused.len(), "{page}");
 }
 
 #[tokio::test]

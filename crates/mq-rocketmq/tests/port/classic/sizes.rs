@@ -77,5 +77,5 @@ async fn a_large_half_message_reaches_its_topic_and_other_protocols_keep_the_def
     let prepared = other.halves().prepare("planned", record.clone(), None).await;
     assert_eq!(prepared.unwrap_err().reason(), ErrorReason::BatchTooLarge);
     let published = other.publishing().store_in_order(&to, &[record]).await;
-    assert_eq!(published.unwrap_err().reason(), ErrorReason::BatchTooLarge);
+    assert_eq!(published.unwrap().expect("it is skipped").reason(), ErrorReason::BatchTooLarge);
 }
