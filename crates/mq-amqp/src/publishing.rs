@@ -74,7 +74,7 @@ impl Dispatcher {
         let published = client.host.publish(&message, self.received_at).await?;
         // The broker limits queued messages itself. On a full disk they wait, and must not use up the budget of all requests.
         permit.keep_share_only();
-        if !published.is_routed() {
+        if published.is_unroutable(is_mandatory) {
             Box::pin(return_or_discard(client, number, message, size_bytes, is_mandatory)).await?;
         }
         let confirm = channel.published_count.as_mut().map(|count| {

@@ -99,7 +99,7 @@ impl Dispatcher {
             let properties = Properties::read(properties).expect("this broker has written them");
             let message = Message { exchange, routing_key, properties, body };
             let queued = self.client.host.publish_routed(&message, &routed).await?;
-            if !routed.has_queues() && !queued.is_routed() {
+            if !routed.has_queues() && queued.is_unroutable(is_mandatory) {
                 return_or_discard(&self.client, number, message, size_bytes, is_mandatory).await?;
             }
             published.push((queued, memory));

@@ -4,8 +4,8 @@
 //! exchanges and bindings themselves are in the image.
 //!
 //! Reading order: `start`, `host` and `exchanges` (what a client can declare), `access`, `arguments`, `publishing`,
-//! `routing` and `storing`, `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues),
-//! `server_named`, `replies` and `mailboxes`, `administration` (hosts and policies), `inspection` (what operators see),
+//! `routing` and `storing`, `message` (a message as a record), `dead_letters` and `deaths`, `delays`,
+//! `owners` (exclusive queues), `server_named`, `replies` and `mailboxes`, `administration` (hosts and policies), `inspection` (what operators see),
 //! `taking`, `refusal`.
 
 mod access;
@@ -13,6 +13,7 @@ mod administration;
 mod arguments;
 mod dead_letters;
 mod deaths;
+mod delays;
 mod exchanges;
 mod host;
 mod inspection;

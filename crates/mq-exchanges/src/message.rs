@@ -1,6 +1,7 @@
 //! An AMQP message as a record: its body is the value, its routing key the key, and one header has the rest.
 
 use crate::deaths;
+use crate::routing::{self, KEYS_MAX_COUNT};
 use bytes::{BufMut, Bytes};
 use mq_amqp_wire::packed::{AMQP_HEADER, DECODED_BYTES_MAX, PROPERTIES_BYTES_MAX, decode};
 use mq_amqp_wire::{Properties, Table, Value};
@@ -56,11 +57,11 @@ pub(crate) struct HiddenHeaders {
 /// How a message is stored. `Target::with_record` fills in what depends on the queue.
 #[derive(Default)]
 pub(crate) struct RecordOptions<'a> {
-    /// Whether the message has passed an exchange that delays, so that its header `x-delay` counts.
+    /// Whether the message has passed an exchange that delays without being held back, so that it waits in its queue.
     pub(crate) is_delayed: bool,
     pub(crate) hidden: HiddenHeaders,
-    /// The record whose dead letter the message is.
-    pub(crate) dead: Option<&'a Record>,
+    /// The record from which the broker has made the message: a dead letter, or one that an exchange has held back.
+    pub(crate) moved: Option<&'a Record>,
     /// The message's priority in its queue.
     pub(crate) priority: Option<u8>,
     /// The queue's stamp: see [`has_stamp`].
@@ -176,7 +177,7 @@ impl Message {
         let key = Some(self.routing_key.as_bytes());
         let new =
             NewRecord { timestamp_ms: now_ms, key, value: Some(&self.body), headers: &headers[..count] };
-        let Some(dead) = how.dead else { return take(&new) };
+        let Some(dead) = how.moved else { return take(&new) };
         let is_replaced = |key: &str| {
             OUTDATED_HEADERS.contains(&key) || (key == PRIORITY_HEADER && self.properties.priority.is_some())
         };
@@ -203,6 +204,22 @@ impl HiddenHeaders {
             blind_copies: table.remove("BCC"),
             ignores_cc: table.get("ignores-CC").is_some(),
             has_published_deaths: table.get("published-x-death").is_some(),
+        }
+    }
+
+    /// The routing keys that a stored message shows. Any producer can write a record's headers, so they may have more keys
+    /// than a publisher may use.
+    pub(crate) fn visible_keys(&self, message: &Message) -> Vec<Value> {
+        routing::keys(message)
+            .take(if self.ignores_cc { 1 } else { KEYS_MAX_COUNT })
+            .map(Value::from)
+            .collect()
+    }
+
+    /// Adds the keys of the header `BCC` to the visible ones.
+    pub(crate) fn add_blind_keys(&self, keys: &mut Vec<Value>) {
+        if let Some(Value::Array(blind)) = &self.blind_copies {
+            keys.extend(blind.iter().take(KEYS_MAX_COUNT - keys.len()).cloned());
         }
     }
 

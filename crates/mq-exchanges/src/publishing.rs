@@ -1,17 +1,19 @@
 //! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
 
+use crate::delays::{self, Holders};
 use crate::host::{VirtualHost, check_length};
 use crate::message::{DELAY, Message};
 use crate::refusal::{ACCESS_REFUSED, PRECONDITION_FAILED, Refusal};
 use crate::replies;
 use crate::routing::{self, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget, Route};
+use crate::storing::client_options;
 use bytes::Bytes;
 use mq_amqp_wire::packed::PROPERTIES_BYTES_MAX;
 use mq_amqp_wire::{DecodeError, Properties, Value};
 use mq_broker::Receipt;
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
-use mq_broker::image::{Exchange, Image, Restore};
+use mq_broker::image::{Exchange, Host, Image, Restore};
 use mq_types::ErrorReason;
 use std::time::Instant;
 
@@ -20,10 +22,17 @@ use std::time::Instant;
 pub struct Published {
     receipts: Vec<Receipt>,
     is_reply: bool,
+    awaits_queue: bool,
 }
 
 impl Published {
-    /// Whether the message goes to any queue, or to an address for replies.
+    /// Whether the message must be returned, if it is mandatory, or else counted as discarded. A delayed message is kept in any
+    /// case, as in RabbitMQ, because a queue may be bound until it is due.
+    pub fn is_unroutable(&self, is_mandatory: bool) -> bool {
+        if self.awaits_queue { is_mandatory } else { !self.is_routed() }
+    }
+
+    /// Whether the message goes to any queue, to an exchange that holds it back, or to an address for replies.
     pub fn is_routed(&self) -> bool {
         !self.receipts.is_empty() || self.is_reply
     }
@@ -62,6 +71,8 @@ impl Published {
 pub struct Routed {
     queues: Vec<String>,
     is_delayed: bool,
+    held_by: Vec<String>,
+    awaits_queue: bool,
 }
 
 impl Routed {
@@ -72,7 +83,7 @@ impl Routed {
 
     /// About how much memory this takes.
     pub fn size_bytes(&self) -> usize {
-        self.queues.iter().map(|name| size_of::<String>() + name.len()).sum()
+        self.queues.iter().chain(&self.held_by).map(|name| size_of::<String>() + name.len()).sum()
     }
 }
 
@@ -153,8 +164,9 @@ impl VirtualHost {
                 continue;
             };
             self.exchanges.check_size(&image, &self.name, &route, message)?;
-            let queues = route.queues.into_iter().map(str::to_owned).collect();
-            return Ok(Routed { queues, is_delayed: route.is_delayed });
+            let Route { queues, is_delayed, held_by, awaits_queue } = route;
+            let queues = queues.into_iter().map(str::to_owned).collect();
+            return Ok(Routed { queues, is_delayed, held_by, awaits_queue });
         }
     }
 
@@ -166,7 +178,9 @@ impl VirtualHost {
         let queues = routed.queues.iter().map(String::as_str).collect();
         let image = self.image();
         image.catalog.check_not_standby()?;
-        self.publish_to(&image, &Route { queues, is_delayed: routed.is_delayed }, message).await
+        let Routed { is_delayed, awaits_queue, .. } = *routed;
+        let route = Route { queues, is_delayed, held_by: routed.held_by.clone(), awaits_queue };
+        self.publish_to(&image, &route, message).await
     }
 
     /// Checks and routes a message. `None`: this broker must catch up with the controller first.
@@ -211,7 +225,25 @@ impl VirtualHost {
             );
         }
         self.authorize_route(image, &message.exchange, &route)?;
-        Ok(Some(route))
+        match host.filter(|_| route.is_delayed && delays::is_held(image, message)) {
+            Some(host) => Box::pin(self.route_until_held(image, host, &route, message)).await.map(Some),
+            None => Ok(Some(route)),
+        }
+    }
+
+    /// The part of a message's route that it takes at once. `whole` is where it would go if it were due now. The publisher
+    /// cannot be told of a refusal later, so that route must be possible.
+    async fn route_until_held<'a>(
+        &self,
+        image: &Image,
+        host: &'a Host,
+        whole: &Route<'_>,
+        message: &Message,
+    ) -> Result<Route<'a>, Refusal> {
+        self.exchanges.check_size(image, &self.name, whole, message)?;
+        let keys = Vec::from_iter(routing::keys(message).map(Value::from));
+        let route = routing::route_by(host, message, &keys, true).await;
+        Ok(Route { awaits_queue: whole.queues.is_empty(), ..route })
     }
 
     fn check_not_internal(&self, name: &str, exchange: &Exchange) -> Result<(), Refusal> {
@@ -248,7 +280,10 @@ impl VirtualHost {
         route: &Route<'_>,
         message: &Message,
     ) -> Result<Published, Refusal> {
-        let receipts = self.exchanges.queue_copies(image, &self.name, route, message).await;
+        let mut receipts = self.exchanges.queue_copies(image, &self.name, route, message).await;
+        if !route.held_by.is_empty() {
+            receipts.extend(Box::pin(self.hold(route, message)).await);
+        }
         if let Some(error) = receipts.iter().find_map(Receipt::size_error) {
             return Err(error.clone().into());
         }
@@ -256,7 +291,14 @@ impl VirtualHost {
         if !addresses.is_empty() {
             Box::pin(self.send_reply(&addresses, message)).await;
         }
-        Ok(Published { receipts, is_reply: !addresses.is_empty() })
+        Ok(Published { receipts, is_reply: !addresses.is_empty(), awaits_queue: route.awaits_queue })
+    }
+
+    async fn hold(&self, route: &Route<'_>, message: &Message) -> Vec<Receipt> {
+        let user = self.session.authority().acting_user(self.session.session());
+        let holders = Holders { host: &self.name, exchanges: &route.held_by, user, stored_in: &[] };
+        self.exchanges.broker.publisher().wait_for_room().await;
+        self.exchanges.hold(holders, message, &client_options(message, route)).await
     }
 
     /// Counts a message as discarded by the full queues that have refused it. Its publisher does not learn of that.

@@ -49,6 +49,10 @@ pub(crate) struct Route<'a> {
     pub(crate) queues: Vec<&'a str>,
     /// Whether it has passed an exchange that delays.
     pub(crate) is_delayed: bool,
+    /// The exchanges that hold the message back. Its route continues there when it is due.
+    pub(crate) held_by: Vec<String>,
+    /// Whether it is held back, and no queue would get it if it were due now.
+    pub(crate) awaits_queue: bool,
 }
 
 /// The routing keys of a message: its own, and those in its headers `CC` and `BCC`.
@@ -64,7 +68,7 @@ pub(crate) fn keys(message: &Message) -> impl Iterator<Item = &str> {
 /// Follows the bindings from the message's exchange, through each exchange once.
 pub(crate) async fn route<'a>(host: &'a Host, message: &Message) -> Result<Route<'a>, OverBudget> {
     let keys = distinct(keys(message));
-    Search::new(host, message, &keys, key_steps_max(&keys)).run().await
+    Search::new(host, message, &keys, key_steps_max(&keys)).run(&message.exchange).await
 }
 
 /// The same search as [`route`], which returns each step that it has taken.
@@ -72,7 +76,7 @@ pub(crate) async fn trace<'a>(host: &'a Host, message: &Message) -> Result<Vec<H
     let keys = distinct(keys(message));
     let mut search = Search::new(host, message, &keys, key_steps_max(&keys));
     search.hops = Some(Vec::new());
-    search.run().await?;
+    search.run(&message.exchange).await?;
     Ok(search.hops.unwrap_or_default())
 }
 
@@ -81,10 +85,30 @@ fn key_steps_max(keys: &[&str]) -> usize {
 }
 
 /// The same as [`route`] for a dead letter, which has other routing keys than its message. It takes as many steps as it
-/// needs, because there is no publisher to refuse it to.
-pub(crate) async fn route_by<'a>(host: &'a Host, message: &Message, keys: &[Value]) -> Route<'a> {
-    let keys = distinct(keys.iter().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX));
-    Search::new(host, message, &keys, usize::MAX).run().await.expect("the budget has no end")
+/// needs, because there is no publisher to refuse it to. If the message `is_held`, its route ends at each exchange that delays.
+pub(crate) async fn route_by<'a>(
+    host: &'a Host,
+    message: &Message,
+    keys: &[Value],
+    is_held: bool,
+) -> Route<'a> {
+    let keys = valid(keys);
+    let mut search = Search { is_held, ..Search::new(host, message, &keys, usize::MAX) };
+    search.run(&message.exchange).await.expect("the budget has no end")
+}
+
+/// The same as [`route_by`] for a message that is due at the exchange that has held it back.
+pub(crate) async fn route_from<'a>(
+    host: &'a Host,
+    exchange: &str,
+    message: &Message,
+    keys: &[Value],
+) -> Route<'a> {
+    Search::new(host, message, &valid(keys), usize::MAX).run(exchange).await.expect("the budget has no end")
+}
+
+fn valid(keys: &[Value]) -> Vec<&str> {
+    distinct(keys.iter().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX))
 }
 
 fn distinct<'k>(keys: impl Iterator<Item = &'k str>) -> Vec<&'k str> {
@@ -102,6 +126,8 @@ struct Search<'a, 'm> {
     /// The message's headers by name, from the first headers exchange on.
     headers: Option<BTreeMap<&'m str, &'m Value>>,
     budget: Budget,
+    /// Whether the route ends at each exchange that delays.
+    is_held: bool,
     route: Route<'a>,
     /// The exchanges that the message has reached, and that are yet to be visited.
     pending: Vec<String>,
@@ -118,17 +144,18 @@ impl<'a, 'm> Search<'a, 'm> {
             keys,
             headers: None,
             budget,
+            is_held: false,
             route: Route::default(),
             pending: Vec::new(),
             hops: None,
         }
     }
 
-    async fn run(&mut self) -> Result<Route<'a>, OverBudget> {
-        let (message, mut seen) = (self.message, BTreeSet::new());
-        self.visit(&message.exchange).await?;
+    async fn run(&mut self, first: &str) -> Result<Route<'a>, OverBudget> {
+        let mut seen = BTreeSet::new();
+        self.visit(first).await?;
         while let Some(name) = self.pending.pop() {
-            if name != message.exchange && seen.insert(name.clone()) {
+            if name != first && seen.insert(name.clone()) {
                 self.visit(&name).await?;
             }
         }
@@ -149,6 +176,10 @@ impl<'a, 'm> Search<'a, 'm> {
         let Some(exchange) = exchange(Some(host), name) else { return Ok(()) };
         self.budget.spend_on_arguments(&exchange.arguments).await;
         let routes_as = delayed_type(exchange);
+        if self.is_held && routes_as.is_some() {
+            self.route.held_by.push(name.to_owned());
+            return Ok(());
+        }
         self.route.is_delayed |= routes_as.is_some();
         let found_before = self.found_count();
         match routes_as.as_deref().unwrap_or(&exchange.kind) {

@@ -6,10 +6,10 @@ use crate::owners::Owners;
 use crate::server_named::QueuesWithoutRule;
 use crate::storing::ArgumentCache;
 use futures::future::{BoxFuture, select};
-use mq_broker::amqp::{DeadLetter, DirectReply, ExchangeCalls, QueuedCopies, TrustedBroker};
+use mq_broker::amqp::{DeadLetter, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker};
 use mq_broker::api::Error;
 use mq_broker::queues::ConsumerId;
-use mq_broker::{Broker, BrokerSession, WhenFull};
+use mq_broker::{Broker, BrokerSession, Receipt, WhenFull};
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -67,6 +67,10 @@ impl fmt::Debug for Exchanges {
 impl ExchangeCalls for Exchanges {
     fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
         Box::pin(dead_letters::republish(self, letter, when_full))
+    }
+
+    fn route_due<'a>(&'a self, message: DueMessage<'a>) -> BoxFuture<'a, Vec<Receipt>> {
+        Box::pin(self.route_due_message(message))
     }
 
     fn has_ended(&self, owner: ConsumerId) -> bool {

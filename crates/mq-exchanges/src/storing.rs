@@ -10,9 +10,9 @@ use mq_broker::config::TopicConfig;
 use mq_broker::controller::{Configure, QueueAction};
 use mq_broker::image::{DeclaredQueue, Image, Policy, Topic};
 use mq_broker::{Oversize, Receipt, Session};
-use mq_types::TopicId;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::partitioner::partition_for_key;
+use mq_types::{QuorumId, TopicId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub(crate) struct Target<'a> {
 }
 
 /// The options for a message that a client has published.
-fn client_options(message: &Message, route: &Route<'_>) -> RecordOptions<'static> {
+pub(crate) fn client_options(message: &Message, route: &Route<'_>) -> RecordOptions<'static> {
     let hidden = HiddenHeaders {
         blind_copies: message.header("BCC").cloned(),
         ignores_cc: false,
@@ -89,6 +89,11 @@ fn client_options(message: &Message, route: &Route<'_>) -> RecordOptions<'static
 }
 
 impl Target<'_> {
+    /// Whether one of these partitions belongs to this queue.
+    pub(crate) fn is_among(&self, quorums: &[QuorumId]) -> bool {
+        self.topic.partitions.iter().any(|partition| quorums.contains(&partition.quorum))
+    }
+
     /// Calls `take` with the message as a record of this queue.
     fn with_record<T>(
         &self,
@@ -211,7 +216,7 @@ impl Exchanges {
             _ if target.arguments().is_stream => 0,
             count => partition_for_key(message.routing_key.as_bytes(), count).0,
         };
-        let oversize = if options.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
+        let oversize = if options.moved.is_some() { Oversize::Compress } else { Oversize::Refuse };
         target.with_record(message, options, |record| {
             self.broker.publish(target.topic, partition, record, oversize)
         })

@@ -24,7 +24,9 @@ pub use crate::store::controller::{
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};
 pub use catalog::{BackupId, DAMAGE, Fate};
-pub use companion::{Companion, HALF_MESSAGES, UNRESOLVED_GROUP, topic_of_companion};
+pub use companion::{
+    Companion, DELAYED_MESSAGES_TOPIC, DELAYED_ROUTING, HALF_MESSAGES, UNRESOLVED_GROUP, topic_of_companion,
+};
 pub use invariants::InvalidImage;
 pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
 pub use topic::{PartitionInfo, SHARED_TOPICS, Topic};

@@ -123,7 +123,7 @@ async fn a_delay_as_text_holds_a_message_back_or_is_refused() {
         client.send_message(&publish("later", "", false), &with_headers(&[("x-delay", delay.into())]), b"x");
     }
     assert_eq!(client.channel_error().await.0, 406);
-    metric(&brokers, r#"parked_records{topic="q",group="amqp"}"#, 1).await;
+    crate::delays::held(&brokers, 1).await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use crate::acting_users::{change, paused};
 use crate::client::{Client, declare, publish};
 use crate::dead_letters::next;
+use crate::delays::{DELAY_MS, delaying, send_delayed};
 use crate::logins::start_secured;
 use crate::rules::{connect_as, session_of, set_rules};
 use crate::user_ids::{create_topic, produce};
@@ -11,8 +12,9 @@ use mq_broker::access::{
     Change, HostPermission, Operation, Origin, PutUser, Resource, Rule, Rules, SetPermission,
 };
 use mq_broker::controller::Request;
-use mq_broker::image::{Exchange, Image, Policy, Topic};
-use mq_broker::{BrokerSession, groups};
+use mq_broker::image::{DELAYED_MESSAGES_TOPIC, Exchange, Image, Policy, Topic};
+use mq_broker::queues::Peek;
+use mq_broker::{BrokerSession, ResolvedQueue, groups};
 use mq_exchanges::VirtualHost;
 use mq_testkit::Running;
 use mq_types::batch::NewRecord;
@@ -254,6 +256,34 @@ async fn a_permission_does_not_reach_an_adopted_topic() {
     for body in ["record", "of ada"] {
         assert_eq!(next(&mut admin, "orders").await.body, body);
     }
+}
+
+#[tokio::test]
+async fn a_delayed_message_enters_an_adopted_topic_only_for_a_publisher_with_a_rule() {
+    let (running, mut shop) = start().await;
+    let mut admin = adopt_orders(&running).await;
+    admin.ok(&delaying("later", &[])).await;
+    set_rules(&running, "allow write topic:later").await;
+    let mut ada = connect_as(&running, "ada").await;
+    for (client, body) in [(&mut shop, "of shop"), (&mut ada, "of ada")] {
+        client.ok(&Method::ConfirmSelect { no_wait: false }).await;
+        send_delayed(client, "later", "", DELAY_MS, body);
+        client.confirms(0, 1).await;
+    }
+    admin.ok(&bind("orders", "later")).await;
+    for body in ["record", "of ada"] {
+        assert_eq!(next(&mut admin, "orders").await.body, body);
+    }
+
+    send_delayed(&mut shop, "later", "", DELAY_MS, "refused at once");
+    assert_eq!(shop.channel_error().await.0, 403);
+
+    set_rules(&running, "allow read topic:*, allow read group:*").await;
+    let image = running.local().image();
+    let queue = ResolvedQueue::of(image.topic(DELAYED_MESSAGES_TOPIC).unwrap(), "scheduled").unwrap();
+    let peeked =
+        session_of(&running, "ada").await.queues().peek(&queue.partition(0).unwrap(), Peek::default()).await;
+    assert_eq!(peeked.unwrap_err().reason(), ErrorReason::Forbidden);
 }
 
 #[tokio::test]

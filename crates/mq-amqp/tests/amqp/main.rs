@@ -10,6 +10,7 @@ mod cluster;
 mod connections;
 mod consuming;
 mod dead_letters;
+mod delays;
 mod exclusive;
 mod hosts;
 mod isolation;

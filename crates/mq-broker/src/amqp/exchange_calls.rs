@@ -1,6 +1,7 @@
 //! What the broker asks of `mq-exchanges`, which lies above it and is attached after the start.
 
 use super::dead_letter_exchange::DeadLetterExchange;
+use super::delay::Delay;
 use crate::{Receipt, WhenFull};
 use futures::future::BoxFuture;
 use mq_model::image::Image;
@@ -28,6 +29,19 @@ pub struct DeadLetter<'a> {
     pub stored_in: &'a [QuorumId],
 }
 
+/// A message that an exchange has held back, and that is due.
+#[derive(Clone, Copy)]
+pub struct DueMessage<'a> {
+    /// The image to route by, which has caught up with the controller.
+    pub image: &'a Image,
+    /// Where its route continues.
+    pub delay: &'a Delay,
+    /// The message.
+    pub record: &'a Record,
+    /// The partitions that have a copy from an earlier attempt. Their queues get no other.
+    pub stored_in: &'a [QuorumId],
+}
+
 /// A receipt for each copy of a dead letter, or why no queue gets one. `None`: there was no memory for that copy.
 pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
 
@@ -35,6 +49,9 @@ pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
 pub trait ExchangeCalls: Any + Send + Sync {
     /// Queues a copy of a dead letter for each queue of its route. With [`WhenFull::Refuse`] the call waits for no other write.
     fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
+
+    /// Queues a copy of a due message for each queue of its route.
+    fn route_due<'a>(&'a self, message: DueMessage<'a>) -> BoxFuture<'a, Vec<Receipt>>;
 
     /// Whether the owner of an exclusive queue has ended, as far as this broker can tell.
     fn has_ended(&self, owner: ConsumerId) -> bool;

@@ -1,11 +1,13 @@
 //! What holds for the topics of AMQP's queues through whichever port they are reached, and where `mq-exchanges` joins
 //! the broker.
 //!
-//! Reading order: `names` (queues as topics),  `user_ids`, `streams`, `dead_letter_exchange`, `exchange_calls` (what
-//! the broker asks of the exchanges), `trusted` (what they ask of the broker).
+//! Reading order: `names` (queues as topics),  `user_ids`, `streams`, `dead_letter_exchange`, `delayed_messages`,
+//! `exchange_calls` (what the broker asks of the exchanges), `trusted` (what they ask of the broker).
 
 mod adopted_topics;
 mod dead_letter_exchange;
+mod delay;
+mod delayed_messages;
 mod exchange_calls;
 mod foreign_records;
 mod names;
@@ -17,8 +19,10 @@ pub use crate::audit::amqp_arguments as arguments_text;
 pub use crate::queueing::Publisher;
 pub use adopted_topics::{alternate_exchange, stored_text};
 pub use dead_letter_exchange::DeadLetterExchange;
+pub use delay::Delay;
+pub use delayed_messages::DelayedMessages;
 pub(crate) use exchange_calls::AttachedExchanges;
-pub use exchange_calls::{DeadLetter, ExchangeCalls, QueuedCopies};
+pub use exchange_calls::{DeadLetter, DueMessage, ExchangeCalls, QueuedCopies};
 pub(crate) use foreign_records::keep_topic;
 pub use mq_controller::hosts;
 pub use mq_model::amqp::*;

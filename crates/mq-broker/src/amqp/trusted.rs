@@ -3,6 +3,8 @@
 //! Rules for AMQP name exchanges and queues: whoever may write to an exchange reaches the topics behind it. So the
 //! exchanges check the client's permission by that name, and then act with these calls.
 
+use super::delay::Delay;
+use super::delayed_messages::DelayedMessages;
 use super::exchange_calls::ExchangeCalls;
 use crate::api::Error;
 use crate::broker::Broker;
@@ -127,6 +129,16 @@ impl TrustedBroker {
         oversize: Oversize,
     ) -> Receipt {
         crate::queueing::publish(&self.queues, topic, partition, record, oversize)
+    }
+
+    /// The place in which messages wait that exchanges hold back.
+    pub async fn delayed_messages(&self) -> DelayedMessages {
+        DelayedMessages::open(&self.queues).await
+    }
+
+    /// Whether the user of a due message, which was published to `exchange`, may send it to this queue.
+    pub fn may_reach(&self, image: &Image, delay: &Delay, exchange: &str, queue: &str) -> bool {
+        delay.may_reach(&self.queues.node.security.authority, image, exchange, queue)
     }
 
     /// Says whether there is room for [`TrustedBroker::publish`].

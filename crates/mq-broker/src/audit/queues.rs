@@ -31,6 +31,9 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
         QueueAction::ConfigureGroup(change) => {
             format!("configure group {}: {}", quoted(name), set_and_unset(&change.set, &change.unset))
         }
+        QueueAction::AddCompanion(add) if add.is_for_exchanges => {
+            "keep the delayed messages of exchanges".to_owned()
+        }
         QueueAction::AddCompanion(add) => {
             format!(
                 "keep {} of topic {}",

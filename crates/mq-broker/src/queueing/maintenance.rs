@@ -7,7 +7,7 @@ use super::{Oversize, QueuePartition, Queues, ResolvedQueue, publish};
 use crate::api::Error;
 use crate::tenure::{Tenure, tenure_of};
 use mq_auth::Session;
-use mq_model::image::Image;
+use mq_model::image::{DELAYED_MESSAGES_TOPIC, Image};
 use mq_model::queues::{Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary};
 use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
@@ -64,7 +64,7 @@ impl Maintenance {
                 }
                 _ = retries.tick() => {
                     self.queues.publisher.forget_deleted(&self.queues.node.images.current());
-                    states.retain(|quorum, _| led.has_dead_letters(*quorum));
+                    states.retain(|quorum, _| led.has_records_to_pass_on(*quorum));
                     led.mark_left_over();
                 }
             }
@@ -97,8 +97,11 @@ impl Maintenance {
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
             true => self.pass_dead_letters_on(&of, tenure, state).await,
-            false if summary.committed_count > 0 => self.copy_committed(&of, tenure).await,
-            false => Ok(()),
+            false if summary.committed_count == 0 => Ok(()),
+            false if of.queue.topic.name == DELAYED_MESSAGES_TOPIC => {
+                self.route_due_messages(&of, tenure, state).await
+            }
+            false => self.copy_committed(&of, tenure).await,
         };
         let mut from = summary.is_pinning.then_some(Offset(0));
         while let Some(first) = from {

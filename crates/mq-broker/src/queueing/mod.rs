@@ -4,12 +4,14 @@
 //! other reader, so no record passes through an engine, and no reply of a leader is large.
 //!
 //! Reading order: `subscription` (a consumer), `publisher` (records that the broker appends
-//! itself), `maintenance` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`, `discards`.
+//! itself), `maintenance` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`,
+//! `due_messages`, `discards`.
 
 mod dead_letter_route;
 mod dead_letters;
 mod deletion;
 mod discards;
+mod due_messages;
 pub(crate) mod findings;
 mod lock_token;
 mod maintenance;

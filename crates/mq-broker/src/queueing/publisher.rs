@@ -79,7 +79,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    fn refused(quorum: QuorumId, error: Error) -> Receipt {
+    pub(crate) fn refused(quorum: QuorumId, error: Error) -> Receipt {
         let refusal =
             Refusal { partial_failure: PartialFailure { stored_count: 0, error }, are_dead_letters: false };
         Receipt { quorum, result: Arc::new(SetOnce::new_with(Some((None, Err(refusal))))), position: 0 }

@@ -34,8 +34,8 @@ fn check_companion(permission: Permission<'_>) -> Result<(), Error> {
         Some((_, name)) if topic_of_companion(name).is_none() => Ok(()),
         Some(_) => Err(crate::api::invalid(
             "topic",
-            "it stores the half messages or scheduled records of another topic, and is deleted with that topic; use `mqctl queue` to view or \
-             change them",
+            "it stores the half messages or scheduled records of another topic, and is deleted with that topic, or it stores the \
+             delayed messages of exchanges; use `mqctl queue` to view or change them",
         )),
     }
 }

@@ -16,7 +16,7 @@ use mq_model::access::Operation::{Alter, AlterConfigs, Delete, Describe, Read, W
 use mq_model::access::{ADMIN_ROLE, ROTATION};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
-use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
+use mq_model::image::{DELAYED_MESSAGES_TOPIC, DeclaredQueue, GroupConfigs, topic_of_companion};
 use mq_model::queues::{
     Ack, Acknowledge, Delivery, Item, LOCK_RELEASES, Operation, Peek, Peeked, Presence, Pull, Pulled, Reply,
     Summary, Token, Tokens, Verdict,
@@ -356,6 +356,10 @@ impl QueueCalls<'_> {
 
     /// For the calls that the queue of a companion takes too.
     fn authorize_operator(self, (on_topic, topic): (Right, &str), group: (Right, &str)) -> Result<(), Error> {
+        // These messages are bound for the queues of all users, so no rule for a topic may expose them.
+        if topic == DELAYED_MESSAGES_TOPIC && on_topic != Describe {
+            self.client.require(Permission::cluster(Alter))?;
+        }
         self.authorize_queue((on_topic, topic_of_companion(topic).unwrap_or(topic)), group)
     }
 

@@ -3,10 +3,10 @@
 use crate::running::start;
 use crate::running::{batch, client, compressed, create, create_with, partition, produce, read_all, request};
 use futures::future::BoxFuture;
-use mq_broker::amqp::{DeadLetter, DirectReply, ExchangeCalls, QueuedCopies, TrustedBroker};
+use mq_broker::amqp::{DeadLetter, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker};
 use mq_broker::api::{Acks, Durability, Error};
 use mq_broker::queues::ConsumerId;
-use mq_broker::{Oversize, Produce, WhenFull};
+use mq_broker::{Oversize, Produce, Receipt, WhenFull};
 use mq_types::batch::{Batch, NewRecord};
 use mq_types::{Compression, Offset};
 use std::time::Duration;
@@ -159,6 +159,10 @@ struct Exchanges(TrustedBroker);
 impl ExchangeCalls for Exchanges {
     fn republish<'a>(&'a self, _: DeadLetter<'a>, _: WhenFull) -> BoxFuture<'a, QueuedCopies> {
         unreachable!("the topic has no queue")
+    }
+
+    fn route_due<'a>(&'a self, _: DueMessage<'a>) -> BoxFuture<'a, Vec<Receipt>> {
+        unreachable!("no message is delayed")
     }
 
     fn has_ended(&self, _: ConsumerId) -> bool {

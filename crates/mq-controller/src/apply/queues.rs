@@ -10,8 +10,10 @@ use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
 use mq_model::amqp::RABBITMQ_ACCESS;
 use mq_model::config::{GroupConfig, QueueConfig};
-use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
-use mq_model::image::{Companion, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic};
+use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange, Reply};
+use mq_model::image::{
+    Companion, DELAYED_MESSAGES_TOPIC, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic,
+};
 use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +37,9 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
         None => {}
         Some(QueueAction::Configure(configure)) => configure_queue(image, name, id, configure)?,
         Some(QueueAction::ConfigureGroup(change)) => configure_group(image, name, change),
+        Some(QueueAction::AddCompanion(add)) if add.is_for_exchanges => {
+            add_companion_of_exchanges(image, add, id, &change.placement())?;
+        }
         Some(QueueAction::AddCompanion(add)) => {
             add_companion(image, add.topic(), add.kind(), id, &change.placement())?;
         }
@@ -209,10 +214,40 @@ pub(crate) fn add_companion(
     }
     let topic = live_topic_mut(image, topic_id)?;
     let (name, replication_factor) = (format!("{}{}", topic.name, kind.suffix()), topic.replication_factor);
+    create_companion(image, (topic_id, kind), &name, queue_id, replication_factor, placement)
+}
+
+fn add_companion_of_exchanges(
+    image: &mut Image,
+    add: &AddCompanion,
+    queue_id: u64,
+    placement: &[Vec<BrokerId>],
+) -> Result<(), Rejection> {
+    if image.topic(DELAYED_MESSAGES_TOPIC).is_some() {
+        return Ok(());
+    }
+    create_companion(
+        image,
+        (add.topic(), add.kind()),
+        DELAYED_MESSAGES_TOPIC,
+        queue_id,
+        add.replication_factor,
+        placement,
+    )
+}
+
+fn create_companion(
+    image: &mut Image,
+    (topic_id, kind): (TopicId, Companion),
+    name: &str,
+    queue_id: u64,
+    replication_factor: u32,
+    placement: &[Vec<BrokerId>],
+) -> Result<(), Rejection> {
     create_topic(
         image,
         kind.counterpart(topic_id),
-        &name,
+        name,
         &owned(COMPANION_TOPIC_CONFIGS),
         replication_factor,
         placement,

@@ -42,7 +42,9 @@ pub(super) fn begin(image: &mut Image, restore: &Restore, at_ms: i64) -> Result<
         return Err(refused("archive", "it is this cluster's own; name the primary's with --archive"));
     }
     let replaces_cluster = restore.standby.as_ref().is_some_and(|standby| standby.replaces_cluster);
-    while let Some((name, id)) = image.names.iter().rfind(|(_, id)| !image.topics[*id].is_companion()) {
+    while let Some((name, id)) =
+        image.names.iter().rfind(|(_, id)| image.accompanied_by(&image.topics[*id]).is_none())
+    {
         if !replaces_cluster {
             let problem = format_args!(
                 "it has topic {name:?}; use an empty cluster, or add --replace to move all topics to the trash"

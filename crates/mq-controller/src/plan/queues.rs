@@ -13,8 +13,8 @@ use mq_model::api::{Error, invalid};
 use mq_model::config::{GroupConfig, QueueConfig};
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
 use mq_model::image::{
-    Companion, DeclaredQueue, GroupConfigs, Image, QUEUES_PER_TOPIC_MAX_COUNT, SHARED_TOPICS, Topic,
-    UNRESOLVED_GROUP,
+    Companion, DELAYED_MESSAGES_TOPIC, DELAYED_ROUTING, DeclaredQueue, GroupConfigs, Image,
+    QUEUES_PER_TOPIC_MAX_COUNT, SHARED_TOPICS, Topic, UNRESOLVED_GROUP,
 };
 use mq_model::pattern::{PCRE_PATTERNS, PartialPattern};
 use mq_model::wire::brokers_to_wire;
@@ -187,6 +187,15 @@ fn plan_companion(
 ) -> Result<(), Error> {
     let kind = add.kind();
     image.require(kind.feature())?;
+    if add.is_for_exchanges {
+        image.require(DELAYED_ROUTING)?;
+        if image.topic(DELAYED_MESSAGES_TOPIC).is_none() {
+            check_partition_count(image, options, 1, 1)?;
+            add.replication_factor = options.replication_factor_default;
+            add.brokers = brokers_to_wire(&place_replicas(image, view, 1, add.replication_factor)?[0]);
+        }
+        return Ok(());
+    }
     let without = image.topics.get(&add.topic()).filter(|topic| image.companion(topic.id, kind).is_none());
     let Some(topic) = without else { return Ok(()) };
     let bytes_max = NAME_BYTES_MAX - kind.suffix().len();

@@ -108,15 +108,16 @@ fn to_topic(keys: &[String]) -> Message {
 
 /// Outside of a runtime, routing never waits.
 fn route_now(host: &Host, message: &Message) -> Result<(Vec<String>, bool), OverBudget> {
-    let Route { queues, is_delayed } = route(host, message).now_or_never().unwrap()?;
+    let Route { queues, is_delayed, .. } = route(host, message).now_or_never().unwrap()?;
     Ok((queues.into_iter().map(str::to_owned).collect(), is_delayed))
 }
 
 /// How many steps the lookups of a key take.
 fn steps_count(host: &Host, key: &str) -> usize {
     let message = to_topic(&[key.to_owned()]);
-    let is_too_few =
-        |steps| Search::new(host, &message, &[key], steps).run().now_or_never().unwrap().is_err();
+    let is_too_few = |steps| {
+        Search::new(host, &message, &[key], steps).run(&message.exchange).now_or_never().unwrap().is_err()
+    };
     (0..KEY_STEPS_MAX_COUNT).collect::<Vec<_>>().partition_point(|steps| is_too_few(*steps))
 }
 
@@ -280,5 +281,5 @@ fn the_budget_holds_for_a_message_with_several_keys_and_not_for_its_dead_letter(
     assert_eq!(route_now(&host, &to_topic(&keys)), Err(OverBudget));
     assert_eq!(route_now(&host, &to_topic(&vec![keys[0].clone(); 256])).unwrap().0.len(), 16);
     let values = Vec::from_iter(keys.iter().map(|key| Value::from(key.as_str())));
-    assert_eq!(route_by(&host, &to_topic(&keys), &values).now_or_never().unwrap().queues.len(), 16);
+    assert_eq!(route_by(&host, &to_topic(&keys), &values, false).now_or_never().unwrap().queues.len(), 16);
 }

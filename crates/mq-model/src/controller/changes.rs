@@ -85,7 +85,13 @@ impl AddCompanion {
             topic_id: topic.0.to_vec().into(),
             brokers: Vec::new(),
             is_for_scheduled: kind == Companion::Scheduled,
+            ..AddCompanion::default()
         }
+    }
+
+    /// The request for the companion with the delayed messages of exchanges. `unused_id` must be that of no topic.
+    pub fn for_exchanges(unused_id: TopicId) -> AddCompanion {
+        AddCompanion { is_for_exchanges: true, ..AddCompanion::new(unused_id, Companion::Scheduled) }
     }
 
     /// What the companion is for.

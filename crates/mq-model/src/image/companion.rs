@@ -7,6 +7,13 @@ use mq_types::{Level, TopicId};
 /// Companions, and the decisions on their records.
 pub const HALF_MESSAGES: Feature = Feature { name: "a half message", level: Level::SIXTH };
 
+/// `x-delayed-message` exchanges that route a message when it is due, and [`DELAYED_MESSAGES_TOPIC`].
+pub const DELAYED_ROUTING: Feature =
+    Feature { name: "routing a delayed message when it is due", level: Level::SIXTEENTH };
+
+/// The name of the one companion that has no topic. Its scheduled records are the messages that exchanges hold back.
+pub const DELAYED_MESSAGES_TOPIC: &str = "~exchanges~due";
+
 /// The group of the queue with a topic's half messages.
 pub const UNRESOLVED_GROUP: &str = "unresolved";
 

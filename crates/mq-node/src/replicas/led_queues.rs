@@ -52,9 +52,12 @@ impl LedQueues {
         queues.filter(|(_, it)| is_wanted(it)).map(|(quorum, it)| (quorum, it.clone())).collect()
     }
 
-    /// Whether a queue of this partition has dead letters.
-    pub fn has_dead_letters(&self, quorum: QuorumId) -> bool {
-        self.summaries.lock().get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0))
+    /// Whether a queue of this partition has dead letters, or committed records.
+    pub fn has_records_to_pass_on(&self, quorum: QuorumId) -> bool {
+        self.summaries
+            .lock()
+            .get(&quorum)
+            .is_some_and(|all| all.iter().any(|it| it.dead_count + it.committed_count > 0))
     }
 
     /// Completes when a partition may need maintenance.

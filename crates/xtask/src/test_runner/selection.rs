@@ -43,6 +43,7 @@ const LONG_UNIT_TESTS: [&str; 17] = [
 
 /// The beginnings of the full names of long tests.
 const LONG_TESTS: &[&str] = &[
+    "mq-amqp/amqp/delays::",
     "mq-amqp/amqp/permissions::every_method_works",
     "mq-amqp/amqp/prefetch::a_prefetch_of_zero",
     "mq-broker/broker/copies::",
