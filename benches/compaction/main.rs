@@ -59,6 +59,7 @@ async fn measure(run: &Run, program: &Path) -> Result<Entry> {
             scope: v1::ConfigScope::Topic.into(),
             name: "table".to_owned(),
             set,
+            allow_deletions: true,
             ..Default::default()
         })
         .await?;

@@ -137,7 +137,7 @@ type TopicConfig struct {
 	Configs map[string]string
 }
 
-// CreateTopic creates a topic. An existing one is left unchanged.
+// CreateTopic creates a topic. An existing one is left unchanged, and is an error if it lacks these settings.
 func (c *Client) CreateTopic(ctx context.Context, topic string, config TopicConfig) error {
 	request := &mqv1.CreateTopicRequest{
 		Topic:             topic,

@@ -59,6 +59,7 @@ impl RecordedTopic {
             scope: v1::ConfigScope::Topic.into(),
             name: self.name.to_owned(),
             set: [(key.to_owned(), value.to_owned())].into(),
+            allow_deletions: true,
             ..Default::default()
         };
         AdminServiceClient::new(channel.clone()).alter_configs(request).await.map(drop)

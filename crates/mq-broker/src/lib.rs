@@ -10,6 +10,7 @@
 pub mod amqp;
 mod audit;
 mod broker;
+mod census;
 mod clients;
 mod coordination;
 mod diagnosis;
@@ -21,6 +22,7 @@ mod keyed;
 mod metadata;
 pub mod offload;
 mod produce;
+mod queue_headers;
 mod queueing;
 pub mod reader;
 pub mod responses;
@@ -41,6 +43,7 @@ pub use diagnosis::survey::{BrokerState, MoveProgress, QuorumState, ReplicaState
 pub use each_broker::Answers;
 pub use figures::history::{Metric, SERIES_PER_CALL_MAX};
 pub use keyed::{KeyedAnswer, KeyedProduce, SentRecord};
+pub use metadata::KeyMoves;
 pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_controller::Options as ControllerOptions;
@@ -68,18 +71,19 @@ pub use mq_platform::platform;
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;
 pub use produce::{Produce, QueuedBatch};
+pub use queue_headers::{check_queue_headers, check_queue_headers_of_batch};
 pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, LockOrigin, Locked, Oversize, QueueDefaults, QueuePartition,
     Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription, WorkerOptions,
 };
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,
-    CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, Fencing,
-    FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle, Held, KafkaAcls, KeyedCalls,
-    LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups, PromotionOptions, PublishCalls,
-    QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions, RemotingBroker, RestoreRequest,
-    RouteCalls, Samples, SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse,
-    TransactionCalls, Watcher,
+    CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DeletionCalls, Deletions, DiagnosisCalls,
+    DiskUse, Enlisted, Fencing, FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle,
+    Held, KafkaAcls, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups,
+    PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
+    RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName, ShortHandle,
+    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use weak_list::WeakList;
 

@@ -6,6 +6,17 @@ use mq_model::controller::{Reply, Request};
 use mq_node::Node;
 use mq_node::forward::Caller;
 
+/// What a client that adds partitions has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyMoves {
+    /// Nothing.
+    Unconfirmed,
+    /// That the keys of a compacted topic move, as they do in Kafka.
+    AsInKafka,
+    /// That keys move, while the producers are stopped.
+    Confirmed,
+}
+
 pub(crate) async fn change_metadata(node: &Node, caller: &Caller, request: Request) -> Result<Reply, Error> {
     crate::amqp::check_added_partitions(&node.images.current(), &request)?;
     if request.enables_tiering() {

@@ -15,12 +15,14 @@ mod backups;
 mod check_backs;
 mod configs;
 mod connections;
+mod deletions;
 mod diagnosis;
 mod disk_use;
 mod groups;
 mod halves;
 mod held_back;
 mod kafka_acls;
+mod key_moves;
 mod keyed;
 mod login;
 mod operations;
@@ -46,6 +48,7 @@ pub use backups::{BackupCalls, BackupsOverview};
 pub use check_backs::Watcher;
 pub use configs::ConfigCalls;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
+pub use deletions::{DeletionCalls, Deletions};
 pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;
@@ -69,7 +72,7 @@ use crate::api::Error;
 use crate::audit::{self, audit_metadata_change, audited};
 use crate::broker::{Broker, Parts};
 use crate::figures::metrics::count_error;
-use crate::metadata::change_metadata;
+use crate::metadata::{KeyMoves, change_metadata};
 use crate::produce::{Produce, QueuedBatch, queue_batch};
 use crate::shutdown::EndOnDrop;
 use mq_auth::{AuditedChange, Authority, Permission, Session};
@@ -96,6 +99,7 @@ pub struct BrokerSession {
     caller: Caller,
     /// The AMQP connection that calls, as its exclusive queues name it.
     owner: Option<ConsumerId>,
+    key_moves: KeyMoves,
     /// `None` in a background task, which must not keep its broker running.
     _end: Option<Arc<EndOnDrop>>,
 }
@@ -107,6 +111,7 @@ impl Broker {
             parts: Arc::clone(&self.parts),
             caller: Caller::new(session),
             owner: None,
+            key_moves: KeyMoves::Unconfirmed,
             _end: Some(Arc::clone(&self.end)),
         }
     }
@@ -115,7 +120,8 @@ impl Broker {
 impl BrokerSession {
     /// The handle for one of the broker's own background tasks, with all permissions.
     pub(crate) fn of_task(parts: Arc<Parts>, name: &'static str) -> BrokerSession {
-        BrokerSession { parts, caller: Caller::new(Session::local(name)), owner: None, _end: None }
+        let caller = Caller::new(Session::local(name));
+        BrokerSession { parts, caller, owner: None, key_moves: KeyMoves::Unconfirmed, _end: None }
     }
 
     /// Who is calling.
@@ -186,6 +192,12 @@ impl BrokerSession {
     pub fn waiving_default_size_limit(mut self) -> BrokerSession {
         self.caller.waives_default_size_limit = true;
         self
+    }
+
+    /// A handle that may add partitions although keys then move to other ones.
+    #[must_use]
+    pub fn accepting(&self, key_moves: KeyMoves) -> BrokerSession {
+        BrokerSession { key_moves, ..self.clone() }
     }
 
     fn with_caller(&self, change: impl FnOnce(&mut Caller)) -> BrokerSession {
@@ -362,6 +374,7 @@ impl BrokerSession {
         mut request: controller::Request,
     ) -> Result<controller::Reply, Error> {
         self.count_if_error(self.permissions().authorize_change(&request))?;
+        self.count_if_error(self.operations().check_key_moves(&request).await)?;
         if let controller::Request::Rebalance { sizes_bytes, .. } = &mut request {
             *sizes_bytes = Box::pin(self.operations().sizes_to_balance()).await;
         }

@@ -116,9 +116,12 @@ impl Client {
         Ok(self.query(request, rpc!(admin.describe_configs)).await?.configs)
     }
 
-    /// Changes the named configs, and returns them with their new values.
-    pub async fn alter_configs(&self, request: AlterConfigsRequest) -> Result<Vec<Config>, ClientError> {
-        Ok(self.call(request, rpc!(admin.alter_configs)).await?.configs)
+    /// Changes the named configs. The response has their new values, and says which records the change can delete.
+    pub async fn alter_configs(
+        &self,
+        request: AlterConfigsRequest,
+    ) -> Result<v1::AlterConfigsResponse, ClientError> {
+        self.call(request, rpc!(admin.alter_configs)).await
     }
 
     /// Finds the offsets of points in partitions. The result has one item for each partition of the request, in the

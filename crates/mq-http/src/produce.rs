@@ -16,7 +16,7 @@ use mq_proto::v1;
 use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_types::ErrorReason;
-use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+use mq_types::queue_header::{self, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use prost::Message;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -182,6 +182,10 @@ fn parse(body: &[u8], partition: Option<i32>) -> Result<Vec<Line>, Refusal> {
                 format!("line {number}: {}", problem.replace(" at line 1 column", " at column")),
             )
         })?;
+        for header in &line.record.headers {
+            queue_header::check(header.key.as_bytes(), header.value.as_deref())
+                .map_err(|problem| Refusal::invalid("body", format!("line {number}: {problem}")))?;
+        }
         element_count += 1 + line.record.headers.len();
         if element_count > BATCH_ELEMENTS_MAX {
             return Err(body::too_many(BATCH_ELEMENTS_MAX, "records and headers"));

@@ -221,7 +221,7 @@ pub struct TopicCreate {
     /// Set a topic config, e.g. retention.ms=7d or retention.bytes=1GB
     #[arg(short, long = "config", visible_alias = "set", value_name = "KEY=VALUE", value_parser = config)]
     pub configs: Vec<(String, String)>,
-    /// Leave an existing topic unchanged instead of failing
+    /// Succeed if the topic exists with these settings, or with more partitions
     #[arg(long)]
     pub if_not_exists: bool,
     /// Only check whether the topics could be created
@@ -246,6 +246,12 @@ pub struct TopicAlter {
     /// Add partitions up to this total; this changes which partition a key maps to
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: Option<i32>,
+    /// Add them although the topic is compacted or has a queue with key.order; stop its producers first
+    #[arg(long, requires = "partitions")]
+    pub move_keys: bool,
+    /// Do not ask before a change that can delete records
+    #[arg(short, long)]
+    pub yes: bool,
     /// Only check whether the change would be accepted
     #[arg(long)]
     pub dry_run: bool,
@@ -262,6 +268,9 @@ pub struct TopicDefaults {
     /// Reset a config to its built-in default
     #[arg(long, value_name = "KEY")]
     pub unset: Vec<String>,
+    /// Do not ask before a change that can delete records
+    #[arg(short, long)]
+    pub yes: bool,
     /// Only check whether the change would be accepted
     #[arg(long)]
     pub dry_run: bool,

@@ -36,7 +36,7 @@ pub struct Produce {
     /// since 1970
     #[arg(long, value_name = "TIME", value_parser = due_ms)]
     pub at: Option<i64>,
-    /// Send the headers mq-deliver-at, mq-ttl-ms and mq-priority as they are, even if queues would ignore them
+    /// Send the headers mq-deliver-at, mq-ttl-ms and mq-priority without converting times and durations
     #[arg(long)]
     pub raw_headers: bool,
     /// Send empty values as null (tombstones): in a compacted topic each deletes its key

@@ -119,6 +119,9 @@ pub struct QueueAlter {
     /// Reset a config to its default
     #[arg(long, value_name = "KEY")]
     pub unset: Vec<String>,
+    /// Do not ask before a change that can delete records
+    #[arg(short, long)]
+    pub yes: bool,
 }
 
 /// `queue redrive`.

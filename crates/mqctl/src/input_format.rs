@@ -79,7 +79,7 @@ pub enum InputError {
         text: String,
     },
     /// A header that queues act on has a value that cannot be understood.
-    #[error("record {record} of the input: {problem}; --raw-headers sends it as it is")]
+    #[error("record {record} of the input: {problem}")]
     BadQueueHeader {
         /// The record's number, from 1.
         record: u64,

@@ -1,5 +1,4 @@
-//! The headers that queues act on, as people write them. A broker reads only whole numbers, and delivers a record with
-//! any other value as if it had no such header.
+//! The headers that queues act on, as people write them. A broker accepts only whole numbers.
 
 use mq_client::v1::Header;
 use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER, number};
@@ -29,5 +28,7 @@ fn ttl_ms(text: &str) -> Result<i64, &'static str> {
 }
 
 fn priority(text: &str) -> Result<i64, &'static str> {
-    number(text.as_bytes()).ok_or("write a number from 0 to 255; higher ones are delivered first")
+    number(text.as_bytes())
+        .filter(|priority| *priority <= 255)
+        .ok_or("write a number from 0 to 255; higher ones are delivered first")
 }

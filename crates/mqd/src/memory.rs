@@ -109,7 +109,7 @@ pub(crate) fn queue_partitions_max(config: &Config) -> u32 {
 /// The cap of a budget for which the configuration has this value.
 pub(crate) fn cap_bytes(config: &Config, configured_bytes: u64) -> usize {
     if configured_bytes > 0 {
-        return configured_bytes.max(MIB) as usize;
+        return configured_bytes as usize;
     }
     let of_key = Some(config.limits.memory_bytes_max).filter(|bytes| *bytes > 0);
     let memory_bytes = [of_key, DETECTED.cgroup_bytes, DETECTED.machine_bytes].into_iter().flatten().min();

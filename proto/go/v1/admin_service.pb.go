@@ -713,8 +713,11 @@ type AddPartitionsRequest struct {
 	TopicId        []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	PartitionCount int32                  `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"` // the new total, so that a retry does not add partitions again
 	ValidateOnly   bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Confirms that keys may move to other partitions, and that the producers are stopped. Required if the topic has records and
+	// is compacted, or has a queue with key.order. Such a queue must also have settled its records.
+	MoveKeys      bool `protobuf:"varint,5,opt,name=move_keys,json=moveKeys,proto3" json:"move_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddPartitionsRequest) Reset() {
@@ -771,6 +774,13 @@ func (x *AddPartitionsRequest) GetPartitionCount() int32 {
 func (x *AddPartitionsRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *AddPartitionsRequest) GetMoveKeys() bool {
+	if x != nil {
+		return x.MoveKeys
 	}
 	return false
 }
@@ -1366,14 +1376,17 @@ func (x *DescribeConfigsResponse) GetConfigs() []*Config {
 }
 
 type AlterConfigsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Scope         ConfigScope            `protobuf:"varint,1,opt,name=scope,proto3,enum=mq.v1.ConfigScope" json:"scope,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Set           map[string]string      `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Unset         []string               `protobuf:"bytes,4,rep,name=unset,proto3" json:"unset,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Scope        ConfigScope            `protobuf:"varint,1,opt,name=scope,proto3,enum=mq.v1.ConfigScope" json:"scope,omitempty"`
+	Name         string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Set          map[string]string      `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Unset        []string               `protobuf:"bytes,4,rep,name=unset,proto3" json:"unset,omitempty"`
+	ValidateOnly bool                   `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // reports `deletions` instead of failing because of them
+	// Also make a change that can delete existing records. Otherwise it fails with INVALID_REQUEST for this field, and the
+	// message gives their number.
+	AllowDeletions bool `protobuf:"varint,6,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterConfigsRequest) Reset() {
@@ -1441,9 +1454,17 @@ func (x *AlterConfigsRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *AlterConfigsRequest) GetAllowDeletions() bool {
+	if x != nil {
+		return x.AllowDeletions
+	}
+	return false
+}
+
 type AlterConfigsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Configs       []*Config              `protobuf:"bytes,1,rep,name=configs,proto3" json:"configs,omitempty"` // the changed configs with their new values
+	Configs       []*Config              `protobuf:"bytes,1,rep,name=configs,proto3" json:"configs,omitempty"`     // the changed configs with their new values
+	Deletions     []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // for people: how the change can delete existing records, and how many
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1481,6 +1502,13 @@ func (*AlterConfigsResponse) Descriptor() ([]byte, []int) {
 func (x *AlterConfigsResponse) GetConfigs() []*Config {
 	if x != nil {
 		return x.Configs
+	}
+	return nil
+}
+
+func (x *AlterConfigsResponse) GetDeletions() []string {
+	if x != nil {
+		return x.Deletions
 	}
 	return nil
 }
@@ -1765,12 +1793,13 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\adeleted\x18\x04 \x01(\bR\adeleted\"b\n" +
 	"\x12ListTopicsResponse\x12$\n" +
 	"\x06topics\x18\x01 \x03(\v2\f.mq.v1.TopicR\x06topics\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x95\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb2\x01\n" +
 	"\x14AddPartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12'\n" +
 	"\x0fpartition_count\x18\x03 \x01(\x05R\x0epartitionCount\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\";\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12\x1b\n" +
+	"\tmove_keys\x18\x05 \x01(\bR\bmoveKeys\";\n" +
 	"\x15AddPartitionsResponse\x12\"\n" +
 	"\x05topic\x18\x01 \x01(\v2\f.mq.v1.TopicR\x05topic\"\x80\x01\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +
@@ -1809,18 +1838,20 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04keys\x18\x03 \x03(\tR\x04keys\"B\n" +
 	"\x17DescribeConfigsResponse\x12'\n" +
-	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xfd\x01\n" +
+	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xa6\x02\n" +
 	"\x13AlterConfigsRequest\x12(\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x12.mq.v1.ConfigScopeR\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
 	"\x03set\x18\x03 \x03(\v2#.mq.v1.AlterConfigsRequest.SetEntryR\x03set\x12\x14\n" +
 	"\x05unset\x18\x04 \x03(\tR\x05unset\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x1a6\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12'\n" +
+	"\x0fallow_deletions\x18\x06 \x01(\bR\x0eallowDeletions\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
 	"\x14AlterConfigsResponse\x12'\n" +
-	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xfa\x01\n" +
+	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\x12\x1c\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\xfa\x01\n" +
 	"\x11ApplyStateRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\fR\x04file\x12E\n" +
 	"\tpasswords\x18\x02 \x03(\v2'.mq.v1.ApplyStateRequest.PasswordsEntryR\tpasswords\x12'\n" +

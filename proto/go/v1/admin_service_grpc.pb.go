@@ -42,6 +42,8 @@ const (
 // Lists are returned in pages, in every service: page_size is at most 1,000, and 0 means 100. An empty next_page_token
 // means that there are no more pages.
 type AdminServiceClient interface {
+	// If the topic exists, fails with TOPIC_EXISTS, or with INVALID_REQUEST if it lacks a setting that the request names. It
+	// may have more partitions.
 	// For: applications.
 	// Needs: create topic.
 	CreateTopic(ctx context.Context, in *CreateTopicRequest, opts ...grpc.CallOption) (*CreateTopicResponse, error)
@@ -212,6 +214,8 @@ func (c *adminServiceClient) ExportState(ctx context.Context, in *ExportStateReq
 // Lists are returned in pages, in every service: page_size is at most 1,000, and 0 means 100. An empty next_page_token
 // means that there are no more pages.
 type AdminServiceServer interface {
+	// If the topic exists, fails with TOPIC_EXISTS, or with INVALID_REQUEST if it lacks a setting that the request names. It
+	// may have more partitions.
 	// For: applications.
 	// Needs: create topic.
 	CreateTopic(context.Context, *CreateTopicRequest) (*CreateTopicResponse, error)

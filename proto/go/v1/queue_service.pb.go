@@ -3368,9 +3368,10 @@ type ConfigureQueueRequest struct {
 	Unset []string               `protobuf:"bytes,4,rep,name=unset,proto3" json:"unset,omitempty"` // back to their defaults
 	// Makes the caller the user of the queue's DeadLetterRoute, as a change of dead.letter.topic does. For either, the
 	// caller must be allowed to read the topic, and to write to where the dead letters go.
-	TakeOver      bool `protobuf:"varint,5,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TakeOver       bool `protobuf:"varint,5,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	AllowDeletions bool `protobuf:"varint,6,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"` // as in AlterConfigsRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConfigureQueueRequest) Reset() {
@@ -3438,10 +3439,18 @@ func (x *ConfigureQueueRequest) GetTakeOver() bool {
 	return false
 }
 
+func (x *ConfigureQueueRequest) GetAllowDeletions() bool {
+	if x != nil {
+		return x.AllowDeletions
+	}
+	return false
+}
+
 type ConfigureQueueResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         *Queue                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Configs       []*Config              `protobuf:"bytes,2,rep,name=configs,proto3" json:"configs,omitempty"` // all, with the values in force
+	Configs       []*Config              `protobuf:"bytes,2,rep,name=configs,proto3" json:"configs,omitempty"`     // all, with the values in force
+	Deletions     []string               `protobuf:"bytes,3,rep,name=deletions,proto3" json:"deletions,omitempty"` // as in AlterConfigsResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3486,6 +3495,13 @@ func (x *ConfigureQueueResponse) GetQueue() *Queue {
 func (x *ConfigureQueueResponse) GetConfigs() []*Config {
 	if x != nil {
 		return x.Configs
+	}
+	return nil
+}
+
+func (x *ConfigureQueueResponse) GetDeletions() []string {
+	if x != nil {
+		return x.Deletions
 	}
 	return nil
 }
@@ -3840,19 +3856,21 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"H\n" +
 	"\x14ExplainQueueResponse\x120\n" +
-	"\bfindings\x18\x01 \x03(\v2\x14.mq.v1.HealthFindingR\bfindings\"\xe7\x01\n" +
+	"\bfindings\x18\x01 \x03(\v2\x14.mq.v1.HealthFindingR\bfindings\"\x90\x02\n" +
 	"\x15ConfigureQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x127\n" +
 	"\x03set\x18\x03 \x03(\v2%.mq.v1.ConfigureQueueRequest.SetEntryR\x03set\x12\x14\n" +
 	"\x05unset\x18\x04 \x03(\tR\x05unset\x12\x1b\n" +
-	"\ttake_over\x18\x05 \x01(\bR\btakeOver\x1a6\n" +
+	"\ttake_over\x18\x05 \x01(\bR\btakeOver\x12'\n" +
+	"\x0fallow_deletions\x18\x06 \x01(\bR\x0eallowDeletions\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"e\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x01\n" +
 	"\x16ConfigureQueueResponse\x12\"\n" +
 	"\x05queue\x18\x01 \x01(\v2\f.mq.v1.QueueR\x05queue\x12'\n" +
-	"\aconfigs\x18\x02 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"@\n" +
+	"\aconfigs\x18\x02 \x03(\v2\r.mq.v1.ConfigR\aconfigs\x12\x1c\n" +
+	"\tdeletions\x18\x03 \x03(\tR\tdeletions\"@\n" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"\x15\n" +

@@ -44,6 +44,7 @@ const (
 // groups and readers of the topic do not notice it. Any broker serves every call.
 //
 // Producers can give a record the headers mq-deliver-at (ms since 1970), mq-ttl-ms and mq-priority, as decimal text.
+// Other values are refused with INVALID_REQUEST.
 type QueueServiceClient interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.
@@ -290,6 +291,7 @@ func (c *queueServiceClient) DeleteQueue(ctx context.Context, in *DeleteQueueReq
 // groups and readers of the topic do not notice it. Any broker serves every call.
 //
 // Producers can give a record the headers mq-deliver-at (ms since 1970), mq-ttl-ms and mq-priority, as decimal text.
+// Other values are refused with INVALID_REQUEST.
 type QueueServiceServer interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.

@@ -30,7 +30,7 @@ type SearchRequest struct {
 	// records match.
 	Filter string `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	// The ends of the range, whatever the direction. Unset: those of the log. An offset outside the log means its nearer
-	// end.
+	// end, but a forward search from a deleted offset needs `skip_deleted`.
 	Start             *OffsetSpec `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
 	Stop              *OffsetSpec `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
 	LastOffsets       *int64      `protobuf:"varint,7,opt,name=last_offsets,json=lastOffsets,proto3,oneof" json:"last_offsets,omitempty"`               // only so many offsets before the end of each partition's range

@@ -114,7 +114,7 @@ export class Client {
     return openReader(this.#brokers, options);
   }
 
-  /** Creates a topic. An existing one is left unchanged. */
+  /** Creates a topic. An existing one is left unchanged, and is an error if it lacks these settings. */
   async createTopic(topic: string, { partitions = 0, replicas = 0, configs }: TopicOptions = {}): Promise<void> {
     const partitionCount = wholeNumber("partitions", partitions);
     const request = CreateTopicRequest.create({

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import TypeVar
@@ -18,7 +17,7 @@ from ._batches import BatchMember
 from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
 from ._deliveries import resolve_in_loop
-from ._errors import Error, log, of_status
+from ._errors import Error, of_status
 from ._fallback import JobsWithFallback
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
@@ -58,10 +57,6 @@ class AsyncClient:
         except Error as error:
             if error.reason != "TOPIC_EXISTS":
                 raise
-            if partitions or configs:
-                with suppress(Error):  # describing needs a permission of its own
-                    for difference in await self._call(_calls.topic_differences(topic, partitions, configs)):
-                        log.warning("the topic %s exists, and is left unchanged: %s", topic, difference)
 
     async def create_queue(self, group: str, topic: str, configs: Mapping[str, str] | None = None) -> None:
         await self._call(_calls.create_queue(group, topic, configs))

@@ -62,17 +62,6 @@ def committed_count(group: str, topic: str, partition_count: int) -> Call[int]:
     return Call("GroupService.FetchOffsets", request, lambda response: len(response.offsets))
 
 
-def topic_differences(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[list[str]]:
-    """Returns how an existing topic differs from what `create_topic` was asked for."""
-
-    def differences(response: Any) -> list[str]:
-        actual = {**response.topic.configs, "partitions": response.topic.partition_count}
-        wanted = {**(configs or {}), "partitions": partitions or actual["partitions"]}
-        return [f"{key} is {actual.get(key, 'unset')}, not {value}" for key, value in wanted.items() if actual.get(key) != value]
-
-    return Call("AdminService.DescribeTopic", message("DescribeTopicRequest")(topic=topic), differences)
-
-
 def check_topic(topic: str) -> Call[None]:
     """Fails if the topic does not exist. Unlike DescribeTopic, the call asks no other broker."""
     request = message("DescribeConfigsRequest")(scope="CONFIG_SCOPE_TOPIC", name=topic, keys=["cleanup.policy"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from datetime import datetime
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
@@ -15,7 +14,7 @@ from ._batches import BatchMember
 from ._brokers import Brokers
 from ._consumer import Consumer
 from ._deliveries import resolve
-from ._errors import Error, log
+from ._errors import Error
 from ._fallback import JobsWithFallback
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
@@ -54,16 +53,12 @@ class Client:
     def create_topic(
         self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
     ) -> None:
-        """Creates a topic, unless it exists. With 0 partitions or replicas it gets the cluster's default."""
+        """Creates a topic, unless it exists with these settings. With 0 partitions or replicas it gets the cluster's default."""
         try:
             self._brokers.call(_calls.create_topic(topic, partitions, configs, replicas))
         except Error as error:
             if error.reason != "TOPIC_EXISTS":
                 raise
-            if partitions or configs:
-                with suppress(Error):  # describing needs a permission of its own
-                    for difference in self._brokers.call(_calls.topic_differences(topic, partitions, configs)):
-                        log.warning("the topic %s exists, and is left unchanged: %s", topic, difference)
 
     def create_queue(self, group: str, topic: str, configs: Mapping[str, str] | None = None) -> None:
         """Creates a group's queue on a topic if there is none, and sets these queue configs."""

@@ -5,7 +5,7 @@ use mq_tests::process::{Mqd, scratch};
 
 const MATCHES: &str = "the cluster matches the file\n";
 
-fn try_apply(mqd: &Mqd, contents: impl AsRef<[u8]>, flags: &str) -> (i32, String) {
+pub(super) fn try_apply(mqd: &Mqd, contents: impl AsRef<[u8]>, flags: &str) -> (i32, String) {
     let directory = scratch();
     write(directory.path(), "saved.password", format!("\u{feff}{PASSWORD}\r\n"));
     let file = write(directory.path(), "state.toml", contents);

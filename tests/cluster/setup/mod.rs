@@ -1,6 +1,7 @@
 //! Setting a cluster up from its configuration and from state files.
 
 mod apply;
+mod changes;
 mod first_start;
 mod round_trip;
 

@@ -255,7 +255,7 @@ fn queues_groups_searches_and_retention_reach_evicted_records() {
     assert!(brokers.ok("consume t --queue q -n 5 --auto-ack") == all);
     assert!(brokers.ok("consume t -g g -n 1").starts_with("evicted-2"));
     assert!(brokers.ok("search t offset<1").contains("evicted-1"));
-    brokers.ok("topic alter t --set retention.ms=1");
+    brokers.ok("topic alter t --set retention.ms=1 --yes");
     wait_until(|| files(dir.path(), "/logs/"), Vec::is_empty);
     assert_eq!(brokers.ok(READ), "");
 }

@@ -119,7 +119,7 @@ fn what_compaction_has_erased_leaves_the_backups_and_does_not_return_with_tierin
     wait_until(back_up_and_restore, |restored| restored == "anonymous\nlast\n");
     brokers.ok("backup delete before --yes");
     wait_until(|| files_with(dir.path(), "/logs/", "ERASE-ME"), Vec::is_empty);
-    brokers.ok("topic alter t --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.bytes=0");
+    brokers.ok("topic alter t -y --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.bytes=0");
     let data_dirs = brokers.live_files("waits until the broker has evicted the segment");
     wait_until(|| files_with(&data_dirs[0], "/quorums/", "anonymous"), Vec::is_empty);
     assert_eq!(brokers.ok(READ), "anonymous\nlast\n");

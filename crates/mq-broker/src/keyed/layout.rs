@@ -2,6 +2,7 @@
 //! if the topic has got more partitions or another limit since.
 
 use super::{KeyedProduce, SentRecord};
+use crate::check_queue_headers;
 use mq_model::api::{Error, SizeLimit, invalid};
 use mq_model::config::TopicConfig;
 use mq_model::groups::keys::{Plan, PlannedBatch, Route};
@@ -96,6 +97,11 @@ impl<'call> Layout<'call> {
                 let problem = "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
                 return Err(invalid("key", problem));
             }
+
+            check_queue_headers(
+                config,
+                record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref())),
+            )?;
 
             let alone_bytes = record.with_fields(0, |fields| empty.size_bytes_with(fields)) as u64;
             if alone_bytes > max_bytes {

@@ -57,6 +57,7 @@ async fn offsets(
     let bounds = client.bounds(partition).await?;
     let end = bounds.end(client.isolation()).0;
     if query.resume.is_empty() {
+        client.count_if_error(check_start(query, bounds))?;
         let find = |spec| find(client, query, partition, bounds, spec);
         let to = find(query.stop.unwrap_or(OffsetSpec::Latest)).await?;
         let from = find(query.start.unwrap_or(OffsetSpec::Earliest)).await?;
@@ -71,6 +72,17 @@ async fn offsets(
         client.find_offset(partition, OffsetSpec::Offset(furthest.cast_signed())).await?;
     }
     Ok(from..to.unwrap_or(end.max(from)))
+}
+
+/// Refuses to begin at a deleted record, which the reader would miss without noticing. A backward search ends there.
+fn check_start(query: &Query, Bounds { log_start, high_watermark, .. }: Bounds) -> Result<(), Error> {
+    let may_skip = query.is_backward || query.skips_deleted || query.last_offsets.is_some();
+    match query.start {
+        Some(OffsetSpec::Offset(asked @ 0..)) if asked < log_start.as_i64() && !may_skip => {
+            Err(Error::OffsetOutOfRange { asked, log_start, high_watermark })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The offset of `spec`, or the nearest one that the client can read.

@@ -36,6 +36,13 @@ impl<'a> ConfigCalls<'a> {
         Ok(topic)
     }
 
+    /// The topic that keeps the client from creating one of this name, and whether the client may see its settings.
+    pub fn of_taken_name(self, name: &str) -> Option<(Arc<Topic>, bool)> {
+        let allows = |operation| self.client.permissions().allows(Permission::topic(operation, name));
+        let topic = self.client.look_up_topic(name).ok().filter(|_| allows(Operation::Create))?;
+        Some((topic, allows(Describe)))
+    }
+
     /// The configs that are set on a group.
     pub fn of_group(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
         self.client.permissions().authorize(Permission::group(self.operation, group))?;

@@ -355,7 +355,11 @@ impl QueueCalls<'_> {
     }
 
     /// For the calls that the queue of a companion takes too.
-    fn authorize_operator(self, (on_topic, topic): (Right, &str), group: (Right, &str)) -> Result<(), Error> {
+    pub(super) fn authorize_operator(
+        self,
+        (on_topic, topic): (Right, &str),
+        group: (Right, &str),
+    ) -> Result<(), Error> {
         // These messages are bound for the queues of all users, so no rule for a topic may expose them.
         if topic == DELAYED_MESSAGES_TOPIC && on_topic != Describe {
             self.client.require(Permission::cluster(Alter))?;

@@ -71,6 +71,11 @@ impl BrokerSession {
         ConfigCalls { client: self, operation: AlterConfigs }
     }
 
+    /// What changes of configs can delete.
+    pub fn deletions(&self) -> super::DeletionCalls<'_> {
+        super::DeletionCalls::new(self)
+    }
+
     /// Users, roles, rules and quotas.
     pub fn access(&self) -> AccessCalls<'_> {
         AccessCalls { client: self }

@@ -210,6 +210,12 @@ impl Producer {
 
     /// Hands over one record. Waits only while the buffer is full. Await the [`Delivery`] for the outcome.
     pub async fn send(&self, record: ProducerRecord) -> Delivery {
+        // The broker would refuse the whole batch, with the records of other callers.
+        if let Err(message) = record.check_queue_headers() {
+            let failure = Failure { reason: ErrorReason::InvalidRequest, message, ..Failure::default() };
+            return Delivery::new(self.refuse(ClientError::Refused(Box::new(failure))), 0);
+        }
+
         let own_bytes = record.own_bytes();
         if let Some(max_bytes) = self.exceeded_limit(own_bytes).await {
             let error = ClientError::RecordTooLarge { size_bytes: own_bytes, max_bytes };

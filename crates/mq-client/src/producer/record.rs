@@ -70,11 +70,17 @@ impl ProducerRecord {
     }
 
     fn with_number_header(mut self, key: &str, number: u128) -> ProducerRecord {
-        // Brokers ignore a header whose number does not fit.
+        // Brokers refuse a header whose number does not fit.
         let number = i64::try_from(number).unwrap_or(i64::MAX);
         self.headers.retain(|header| header.key != key);
         self.headers.push(Header { key: key.to_owned(), value: Some(number.to_string().into()) });
         self
+    }
+
+    pub(super) fn check_queue_headers(&self) -> Result<(), String> {
+        let check =
+            |header: &Header| mq_types::queue_header::check(header.key.as_bytes(), header.value.as_deref());
+        self.headers.iter().try_for_each(check)
     }
 
     /// The size of key, value and headers, in bytes: never more than the record takes in a batch.

@@ -52,7 +52,7 @@ impl Connected {
             set: [("max.message.bytes".to_owned(), value.to_owned())].into(),
             ..Default::default()
         };
-        let altered = self.client.alter_configs(request).await.expect("it is altered");
+        let altered = self.client.alter_configs(request).await.expect("it is altered").configs;
         assert_eq!((altered[0].key.as_str(), altered[0].value.as_str()), ("max.message.bytes", value));
     }
 

@@ -261,3 +261,20 @@ async fn with_an_older_broker_the_locks_are_short_and_renewed() {
     worker.close().await.expect("the locks are held");
     assert_eq!(locked_count(&running.client).await, 0);
 }
+
+#[tokio::test]
+async fn a_record_with_an_invalid_header_fails_without_the_rest_of_its_batch() {
+    let running = start_with(0).await;
+    let producer = running.producer().await;
+    let mut deliveries = Vec::new();
+    for ttl in ["5000", "5s", "5000"] {
+        let headers = vec![mq_client::v1::Header { key: "mq-ttl-ms".to_owned(), value: Some(ttl.into()) }];
+        deliveries.push(producer.send(mq_client::ProducerRecord { headers, ..Default::default() }).await);
+    }
+
+    let mut outcomes = Vec::new();
+    for delivery in deliveries {
+        outcomes.push(delivery.await.map(|ack| ack.offset).map_err(|error| error.name()));
+    }
+    assert_eq!(outcomes, [Ok(0), Err("INVALID_REQUEST"), Ok(1)]);
+}

@@ -127,7 +127,8 @@ fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<
             "dead.letter.topic names the queue's own topic, which would create a dead-letter loop",
         ));
     }
-    QueueConfig::check(&configs).map_err(|error| invalid("set", error))
+    QueueConfig::check(&configs).map_err(|error| invalid("set", error))?;
+    QueueConfig::check_honoured(&configure.set, &configs).map_err(|error| invalid("set", error))
 }
 
 fn place_topic(
@@ -176,6 +177,7 @@ fn check_group_configs(change: &GroupConfigs, image: &Image, group: &str) -> Res
             format_args!("{GROUPS_MAX_COUNT} groups may have configs; delete those of unused groups");
         return Err(invalid("set", problem));
     }
+    QueueConfig::check_honoured(&change.set, &change.set).map_err(|error| invalid("set", error))?;
     change.check(image, group)
 }
 

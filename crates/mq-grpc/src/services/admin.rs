@@ -3,16 +3,19 @@
 use super::convert::{failed_partition, partition_spec, topic_id};
 use super::definitions::{apply_state, export_state};
 use super::describe::{surveyed_topic, topic_without_partitions};
+use super::existing_topic;
 use super::group::messages::not_negative;
 use crate::call::Call;
 use crate::status::{Answer, counted, item_error};
+use futures::FutureExt;
 use mq_broker::api::{Error, invalid};
 use mq_broker::config::ConfigEntry;
 use mq_broker::controller::{Reply, Request as MetadataRequest};
 use mq_broker::image::Topic;
-use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
+use mq_broker::{BrokerSession, KeyMoves, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::admin_service_server::AdminService;
+use mq_types::ErrorReason;
 use std::sync::Arc;
 
 /// Topics in a page if the request does not say.
@@ -42,14 +45,20 @@ service! {
 
 async fn create_topic(call: &Call, request: v1::CreateTopicRequest) -> Answer<v1::CreateTopicResponse> {
     let create = MetadataRequest::CreateTopic {
-        name: request.topic,
+        name: request.topic.clone(),
         topic_id: call.broker.new_topic_id(),
         partition_count: count("partition_count", request.partition_count)?,
         replication_factor: count("replication_factor", request.replication_factor)?,
-        configs: request.configs,
+        configs: request.configs.clone(),
         validate_only: request.validate_only,
     };
-    Ok(v1::CreateTopicResponse { topic: Some(change_topic(call, create).await?) })
+    let created = call.broker.change_metadata(create).await;
+    if created.as_ref().is_err_and(|error| error.reason() == ErrorReason::TopicExists) {
+        existing_topic::check_settings(&call.broker, &request).map_err(counted)?;
+    }
+
+    let topic: Arc<Topic> = created.map_err(counted)?.try_into()?;
+    Ok(v1::CreateTopicResponse { topic: Some(surveyed_topic(&call.broker, &topic).await) })
 }
 
 async fn describe_topic(call: &Call, request: v1::DescribeTopicRequest) -> Answer<v1::DescribeTopicResponse> {
@@ -86,7 +95,10 @@ async fn add_partitions(call: &Call, request: v1::AddPartitionsRequest) -> Answe
         partition_count,
         validate_only: request.validate_only,
     };
-    Ok(v1::AddPartitionsResponse { topic: Some(change_topic(call, add).await?) })
+    let key_moves = if request.move_keys { KeyMoves::Confirmed } else { KeyMoves::Unconfirmed };
+    let topic: Arc<Topic> =
+        call.broker.accepting(key_moves).change_metadata(add).await.map_err(counted)?.try_into()?;
+    Ok(v1::AddPartitionsResponse { topic: Some(surveyed_topic(&call.broker, &topic).await) })
 }
 
 async fn delete_topic(call: &Call, request: v1::DeleteTopicRequest) -> Answer<v1::DeleteTopicResponse> {
@@ -136,10 +148,18 @@ async fn describe_configs(
 
 async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<v1::AlterConfigsResponse> {
     let named: Vec<String> = request.set.keys().chain(&request.unset).cloned().collect();
-    let v1::AlterConfigsRequest { scope, name, set, unset, validate_only } = request;
-    let mut configs = if is_of_cluster(scope, &name)? {
+    let v1::AlterConfigsRequest { scope, name, set, unset, validate_only, allow_deletions } = request;
+    let is_of_cluster = is_of_cluster(scope, &name)?;
+    let counting = call.broker.deletions();
+    let deletions = if is_of_cluster {
+        counting.of_defaults(&set, &unset).boxed()
+    } else {
+        counting.of_topic(&name, &set, &unset).boxed()
+    };
+    let deletions = deletions.await.map_err(counted)?.confirm(allow_deletions || validate_only)?;
+
+    let mut configs = if is_of_cluster {
         let calls = call.broker.configs_to_alter();
-        calls.of_brokers()?;
         defaults(calls.change_topic_defaults(set, unset, validate_only).await.map_err(counted)?)
     } else {
         let alter = MetadataRequest::AlterTopicConfigs { name, set, unset, validate_only };
@@ -147,7 +167,7 @@ async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<
         configs(&call.broker, &topic)
     };
     configs.retain(|config| named.contains(&config.key));
-    Ok(v1::AlterConfigsResponse { configs })
+    Ok(v1::AlterConfigsResponse { configs, deletions })
 }
 
 /// All configs of a topic.

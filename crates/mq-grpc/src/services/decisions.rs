@@ -6,9 +6,11 @@ use super::record;
 use super::response_stream::{Responses, client_gone, stream_with_permits, until_stopped};
 use crate::call::Call;
 use crate::status::{Answer, counted};
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::invalid;
 use mq_broker::auth::Meter;
-use mq_broker::{Watcher, wall_ms};
+use mq_broker::config::TopicConfig;
+use mq_broker::{Watcher, check_queue_headers, wall_ms};
 use mq_port::{COPIES, ResponsePermit};
 use mq_proto::v1;
 use mq_types::Offset;
@@ -28,8 +30,16 @@ pub(super) async fn prepare(call: &Call, request: v1::PrepareRequest) -> Answer<
     let _admitted =
         call.shared.waiting.admit(&request, request.record.as_ref().map_or(0, |it| it.headers.len()))?;
     call.hold_after_pause().await;
-    let v1::Record { key, value, headers, timestamp, .. } =
-        request.record.ok_or_else(|| invalid("record", "it is missing"))?;
+    let sent = request.record.ok_or_else(|| invalid("record", "it is missing"))?;
+    let topic = topic_name(request.topic)?;
+    // A topic that is missing or forbidden is reported below.
+    if call.broker.may(Operation::Write, ResourceType::Topic, &topic)
+        && let Ok(found) = call.broker.topic(&topic)
+    {
+        check_queue_headers(&TopicConfig::of(&found), record::headers(&sent))?;
+    }
+
+    let v1::Record { key, value, headers, timestamp, .. } = sent;
     let record = Record {
         offset: Offset(0),
         timestamp_ms: timestamp.map_or(Ok(wall_ms()), |time| to_ms("record.timestamp", &time))?,
@@ -42,12 +52,7 @@ pub(super) async fn prepare(call: &Call, request: v1::PrepareRequest) -> Answer<
         .map(|ms| not_negative("check_after_ms", ms).map(Duration::from_millis))
         .transpose()?;
     call.broker.wait_for_quota(Meter::BytesIn).await;
-    let handle = call
-        .broker
-        .halves()
-        .prepare(&topic_name(request.topic)?, record, check_after)
-        .await
-        .map_err(counted)?;
+    let handle = call.broker.halves().prepare(&topic, record, check_after).await.map_err(counted)?;
     Ok(v1::PrepareResponse { handle: handle.to_string() })
 }
 

@@ -57,6 +57,7 @@ mod definitions;
 pub(crate) mod describe;
 mod disks;
 pub(crate) mod exchange;
+mod existing_topic;
 mod fetch_stream;
 pub(crate) mod group;
 pub(crate) mod keyed;

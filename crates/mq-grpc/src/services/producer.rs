@@ -12,7 +12,10 @@ use crate::status::{Answer, Failure, counted, item_error, partly_appended};
 use futures::future::join_all;
 use mq_broker::api::{Acks, Durability, Error, Produced, invalid};
 use mq_broker::config::TopicConfig;
-use mq_broker::{Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
+use mq_broker::{
+    Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull, check_queue_headers,
+    check_queue_headers_of_batch,
+};
 use mq_port::Limits;
 use mq_port::grpc::time_left;
 use mq_proto::v1;
@@ -159,6 +162,10 @@ fn batches(
             let batch = Batch::decode(request.kafka_batch)
                 .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
             check_own_producer(&batch)?;
+            // A batch for a given offset is the copy of another log, which must be stored as it is.
+            if request.expected_next_offset.is_none() {
+                check_queue_headers_of_batch(&partition.topic, &batch)?;
+            }
             Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
         }
         (false, true) => batches_of_records(call, &request, producer, resolve),
@@ -215,12 +222,14 @@ fn count_keyless(call: &Call, topic: TopicId) -> u32 {
 /// Builds the batch of one partition, within the topic's limit before compression.
 fn encode<'a>(
     partition: &ResolvedPartition,
-    records: impl Iterator<Item = &'a v1::Record>,
+    records: impl Iterator<Item = &'a v1::Record> + Clone,
     producer: Option<ProducerIdentity>,
     compression: Option<Compression>,
     now_ms: i64,
 ) -> Result<Batch, Error> {
     let config = TopicConfig::of(&partition.topic);
+    records.clone().try_for_each(|record| check_queue_headers(&config, record::headers(record)))?;
+
     let compression = compression.unwrap_or(config.compression.unwrap_or_default());
     record::encode(records, producer, compression, now_ms, config.max_message_bytes)
 }

@@ -20,6 +20,7 @@ use super::response_stream::Responses;
 use super::transaction::explain_held_back;
 use crate::call::Call;
 use crate::status::{Answer, counted};
+use futures::FutureExt;
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
@@ -182,7 +183,10 @@ async fn configure_queue(
     request: v1::ConfigureQueueRequest,
 ) -> Answer<v1::ConfigureQueueResponse> {
     let _admitted = call.shared.waiting.admit(&request, request.set.len() + request.unset.len())?;
-    let v1::ConfigureQueueRequest { topic, group, set, unset, take_over } = request;
+    let v1::ConfigureQueueRequest { topic, group, set, unset, take_over, allow_deletions } = request;
+    let deletions = call.broker.deletions().of_queue(&topic, &group, &set, &unset).boxed().await;
+    let deletions = deletions.map_err(counted)?.confirm(allow_deletions)?;
+
     let queues = call.broker.queues();
     let configured = match take_over {
         true => queues.take_over(&queues.find(&topic, &group)?, set, unset).await,
@@ -190,7 +194,7 @@ async fn configure_queue(
     };
     let queue = configured.map_err(counted)?;
     let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));
-    Ok(v1::ConfigureQueueResponse { queue, configs })
+    Ok(v1::ConfigureQueueResponse { queue, configs, deletions })
 }
 
 async fn delete_queue(call: &Call, request: v1::DeleteQueueRequest) -> Answer<v1::DeleteQueueResponse> {

@@ -90,6 +90,11 @@ pub(crate) fn copy_out<'a>(records: impl Iterator<Item = &'a mut v1::Record>) {
     }
 }
 
+/// The keys and values of a record's headers, for [`mq_broker::check_queue_headers`].
+pub(crate) fn headers(record: &v1::Record) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    record.headers.iter().map(|header| (header.key.as_bytes(), header.value.as_deref()))
+}
+
 /// Builds a batch of these records. It may have `bytes_max` before compression.
 pub(crate) fn encode<'a>(
     records: impl Iterator<Item = &'a v1::Record>,

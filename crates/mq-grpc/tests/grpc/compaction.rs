@@ -61,6 +61,7 @@ async fn set_config(running: &Connected, key: &str, value: &str) {
         scope: v1::ConfigScope::Topic.into(),
         name: "users".to_owned(),
         set: [(key.to_owned(), value.to_owned())].into(),
+        allow_deletions: true,
         ..Default::default()
     };
     running.admin().alter_configs(request).await.expect("the value is valid");

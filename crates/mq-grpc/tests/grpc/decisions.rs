@@ -59,7 +59,9 @@ async fn a_pull_creates_its_queue_with_its_filter_and_one_with_another_is_refuse
     }
     assert_eq!(running.describe_queue("t").await.filtered_count, 2);
 
-    running.queues().configure_queue(configure("g", "filter", "weight < 50")).await.unwrap();
+    let change =
+        v1::ConfigureQueueRequest { allow_deletions: true, ..configure("g", "filter", "weight < 50") };
+    running.queues().configure_queue(change).await.unwrap();
     pull_with_filter(&running, "weight < 50").await.unwrap();
     running.stop().await;
 }
@@ -95,7 +97,7 @@ async fn no_worker_puts_its_filter_on_the_backlog_of_other_workers() {
 async fn a_recalled_record_is_in_no_later_queue() {
     let running = start().await;
     running.create("t", 1).await;
-    for due_ms in [i64::MAX, i64::MAX, 1] {
+    for due_ms in [i64::MAX, i64::MAX, 0] {
         append_with(&running, "mq-deliver-at", due_ms).await;
     }
     running.append("t", 0, &["not delayed"]).await;

@@ -25,6 +25,7 @@ mod list_offsets;
 mod permissions;
 mod produce;
 mod produce_stream;
+mod queue_headers;
 mod queue_streams;
 mod queues;
 mod read;

@@ -215,3 +215,22 @@ async fn the_headers_for_queues_are_stored_with_a_record_and_refused_with_a_batc
     assert_eq!(Vec::from_iter(stored.iter().map(|record| &record["headers"])), [&expected; 2]);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn an_invalid_delay_is_refused_before_any_line_is_appended() {
+    let server = start().await;
+    let line = "POST /v1/topics/t/records?headers=mq-deliver-at";
+    server
+        .send(line, &[("mq-deliver-at", "tomorrow")], "job")
+        .await
+        .refused(400, "Unix time in milliseconds");
+
+    let late =
+        json!({"partition": 1, "value": "b", "headers": [{"key": "mq-deliver-at", "value": "1900000000"}]});
+    server
+        .post(BATCH, lines([json!({"partition": 0, "value": "a"}), late]))
+        .await
+        .refused(400, "line 2: mq-deliver-at");
+    assert_eq!(server.read("").await.values(), "");
+    server.stop().await;
+}

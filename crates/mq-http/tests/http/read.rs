@@ -176,3 +176,19 @@ async fn events_end_at_a_truncation_and_their_last_id_continues_without_a_gap() 
     }
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_read_from_a_deleted_offset_is_refused() {
+    let server = start_with_records().await;
+    let trim = json!({"partitions": [{"topicPartition": {"topic": "t"}, "spec": {"offset": 2}}]});
+    server.call("AdminService/DeleteRecords", trim).await;
+    for query in ["from=1", "from=0&partition=0", "from=0&to=1"] {
+        server.read(query).await.refused(400, "the log starts at 2");
+    }
+    for (query, values) in
+        [("from=2", "4 5"), ("from=1&partition=1", "3 5"), ("from=start", "1 3 4 5"), ("from=-9", "1 3 4 5")]
+    {
+        assert_eq!(server.read(query).await.values(), values, "{query}");
+    }
+    server.stop().await;
+}

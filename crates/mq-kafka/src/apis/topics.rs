@@ -4,6 +4,7 @@ use super::quorum::METADATA_TOPIC;
 use super::topic_configs;
 use crate::call::{Call, check_name};
 use crate::refusal::{Refusal, Result, status_of};
+use mq_broker::KeyMoves;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Reply, Request};
 use mq_broker::image::{Image, Topic};
@@ -24,7 +25,7 @@ type Placement = Vec<Vec<BrokerId>>;
 
 /// Changes the metadata.
 pub(super) async fn change(call: &Call, request: Request) -> Result<Reply> {
-    let changed = call.broker.change_metadata(request).await;
+    let changed = call.broker.accepting(KeyMoves::AsInKafka).change_metadata(request).await;
     changed.map_err(|error| {
         Refusal::from(error).replacing(ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::NOT_CONTROLLER)
     })

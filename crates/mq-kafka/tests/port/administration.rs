@@ -1,11 +1,17 @@
 //! Creating, listing and deleting topics.
 
 use crate::running::{KafkaPort, start};
+use mq_broker::api::Acks;
+use mq_broker::controller::Request;
+use mq_broker::{Produce, TopicPartition, WhenFull};
 use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_kafka_wire::create_topics::{CreatableTopic, CreatableTopicConfig};
 use mq_kafka_wire::metadata::MetadataRequestTopic;
 use mq_kafka_wire::{ErrorCode, Uuid, create_partitions, create_topics, delete_topics};
 use mq_kafka_wire::{delete_groups, describe_topic_partitions as pages, metadata};
+use mq_types::Compression;
+use mq_types::batch::{BatchBuilder, NewRecord};
+use std::time::Duration;
 
 #[tokio::test]
 async fn metadata_creates_a_topic_only_if_it_may() {
@@ -137,4 +143,35 @@ async fn the_topic_of_an_exclusive_queue_is_not_listed() {
         "it is no share group"
     );
     assert_eq!(running.local().queues().list().len(), 2);
+}
+
+#[tokio::test]
+async fn partitions_are_added_to_a_compacted_topic_but_not_under_a_queue_with_key_order() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let (session, mut client) = (running.local(), running.connect().await);
+    let set = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
+    let compact =
+        Request::AlterTopicConfigs { name: "t".to_owned(), set, unset: Vec::new(), validate_only: false };
+    session.change_metadata(compact).await.unwrap();
+
+    let mut builder = BatchBuilder::new();
+    builder.push(&NewRecord { key: Some(b"key"), ..NewRecord::default() }).unwrap();
+    let produce = Produce {
+        to: TopicPartition { topic: "t".to_owned(), partition: 0, topic_id: None },
+        batch: builder.finish(Compression::None),
+        acks: Acks::Majority,
+        expected_next_offset: None,
+        timeout: Duration::from_secs(60),
+    };
+    session.produce(produce, WhenFull::Wait).await.unwrap().outcome().await.unwrap();
+
+    for (order, count, code) in [("false", 2, ErrorCode::NONE), ("true", 3, ErrorCode::INVALID_PARTITIONS)] {
+        let set = [("key.order".to_owned(), order.to_owned())].into();
+        session.queues().configure("t", "g", set, Vec::new()).await.unwrap();
+        let topics =
+            vec![create_partitions::CreatePartitionsTopic { name: "t".to_owned(), count, assignments: None }];
+        let response = client.call(&create_partitions::Request { topics, ..Default::default() }).await;
+        assert_eq!(response.results[0].error_code, code, "{response:?}");
+    }
 }

@@ -1,9 +1,8 @@
 //! Compares a state file with the cluster, and turns the differences into steps.
 //!
-//! Reading order: `actions` (the steps and their order), `plan_topics` with `deletions`, `plan_access` with `resource`, `export`.
+//! Reading order: `actions` (the steps and their order), `plan_topics`, `plan_access` with `resource`, `export`.
 
 mod actions;
-mod deletions;
 mod export;
 mod plan_access;
 mod plan_topics;
@@ -20,6 +19,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_broker::controller::Request;
 use mq_notation::state_file::{Spanned, StateFile};
 use mq_types::ErrorReason;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,12 +95,40 @@ impl Import {
                     }
                 }
             }
+            if report.problems.is_empty() {
+                report_deletions(session, &actions, &mut report).await?;
+            }
             report.close();
 
             let step = |(place, action)| Step { place, host: String::new(), action: Action::State(action) };
             Ok(Import { report, steps: actions.into_iter().map(step).collect(), check_took: begun.elapsed() })
         })
     }
+}
+
+/// Unlike a single command, a file is also questioned if it can delete only future records: it may be applied much later
+/// than it was reviewed.
+async fn report_deletions(
+    session: &BrokerSession,
+    actions: &[(Place, StateAction)],
+    report: &mut Report,
+) -> Result<(), Error> {
+    let counting = session.deletions();
+    for (place, action) in actions {
+        let deletions = match action {
+            StateAction::Topic(Request::AlterTopicConfigs { name, set, unset, .. }) => {
+                counting.of_topic(name, set, unset).await?
+            }
+            StateAction::Queue { topic, group, configs } => {
+                counting.of_queue(topic, group, &configs.set, &configs.unset).await?
+            }
+            _ => continue,
+        };
+        if let lines @ [_, ..] = &deletions.all()[..] {
+            report.loss(place, &lines.join("; "));
+        }
+    }
+    Ok(())
 }
 
 fn plan(

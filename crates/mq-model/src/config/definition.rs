@@ -71,6 +71,22 @@ pub enum ConfigError {
         "key.order and priority.max are mutually exclusive: a record of higher priority would overtake its key"
     )]
     KeyOrderWithPriorities,
+    /// A limit of 0 would act as 1.
+    #[error("{key}=0 is not possible; set 1 or more, or -1 for no limit")]
+    ZeroLimit {
+        /// The name of the config.
+        key: &'static str,
+    },
+    /// The default of `backoff.max.ms` would shorten the first retry delay.
+    #[error(
+        "backoff.ms={first_ms} exceeds the default of backoff.max.ms, {max_ms}, which limits all retry delays; set both"
+    )]
+    BackoffAboveDefaultMax {
+        /// The value of `backoff.ms`.
+        first_ms: i64,
+        /// The default of `backoff.max.ms`.
+        max_ms: i64,
+    },
     /// The value cannot be the name of a topic.
     #[error("{key}: {error}")]
     NotATopic {

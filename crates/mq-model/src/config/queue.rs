@@ -12,7 +12,7 @@ const LIMIT: ValueType = Number { default: UNLIMITED, smallest: UNLIMITED, large
 // Sorted by name.
 configs! {
     ATTEMPTS_MAX = "attempts.max": Number { default: 5, smallest: UNLIMITED, largest: i32::MAX as i64 },
-        "The delivery limit: a record becomes a dead letter after this many failed deliveries. -1: no limit.";
+        "The delivery limit: a record becomes a dead letter after this many failed deliveries, at least 1. -1: no limit.";
     AUTO_DELETE = "auto.delete": ValueType::FLAG,
         "Whether the queue is deleted when its last consumer has gone.";
     BACKOFF_MAX_MS = "backoff.max.ms": Number { default: 300_000, smallest: 0, largest: i32::MAX as i64 },
@@ -24,7 +24,7 @@ configs! {
     DEAD_LETTERS = "dead.letters": Choice { choices: &["keep", "discard"] },
         "What happens to records that are rejected, expire, overflow or use up their attempts.";
     DEAD_MAX = "dead.max": LIMIT,
-        "Delivery pauses while a partition has this many dead letters. -1: no limit.";
+        "Delivery pauses while a partition has this many dead letters, at least 1. -1: no limit.";
     FILTER = "filter": ValueType::Condition,
         "A condition on headers, such as TAGS = 'air' AND weight > 5. Records that do not match are settled without a delivery.";
     IDLE_MAX_MS = "idle.max.ms": LIMIT,
@@ -41,7 +41,7 @@ configs! {
         "How long a consumer may hold a record without renewing its lock (the visibility timeout), in milliseconds. \
          Worker sessions use it only if it is set.";
     LOCKS_MAX = "locks.max": LIMIT,
-        "Delivery pauses while consumers hold this many unacknowledged records of a partition. -1: no limit.";
+        "Delivery pauses while consumers hold this many unacknowledged records of a partition, at least 1. -1: no limit.";
     OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
         "What happens when the queue is full. drop-head: the oldest records become dead letters. refuse: producers \
          receive QUEUE_FULL.";
@@ -121,6 +121,26 @@ impl QueueConfig {
             true => Err(ConfigError::KeyOrderWithPriorities),
             false => Ok(()),
         }
+    }
+
+    /// Refuses values in `set` that a queue would replace with others. `all` has the queue's configs after the change.
+    ///
+    /// Earlier versions have stored such values. They stay valid for [`QueueConfig::check`], so that they block no other change.
+    pub fn check_honoured(
+        set: &BTreeMap<String, String>,
+        all: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigError> {
+        if let Some(key) = [&ATTEMPTS_MAX, &DEAD_MAX, &LOCKS_MAX].into_iter().find(|key| key.number(set) == 0)
+        {
+            return Err(ConfigError::ZeroLimit { key: key.name });
+        }
+
+        let first_ms = BACKOFF_MS.number(set);
+        let max_ms = BACKOFF_MAX_MS.number(all);
+        if first_ms > max_ms && !all.contains_key(BACKOFF_MAX_MS.name) {
+            return Err(ConfigError::BackoffAboveDefaultMax { first_ms, max_ms });
+        }
+        Ok(())
     }
 
     /// Checks that there is a config of this name.

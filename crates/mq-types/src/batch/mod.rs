@@ -14,6 +14,7 @@
 mod attributes;
 mod builder;
 mod error;
+mod headers;
 mod marker;
 mod producer;
 mod provenance;

@@ -107,6 +107,11 @@ impl Records {
         self.reader.data.len()
     }
 
+    /// The encoded records, decompressed.
+    pub fn data(&self) -> &[u8] {
+        &self.reader.data
+    }
+
     /// Goes back by one record, so that the record that was returned last comes again. Possible once after each record.
     pub fn step_back(&mut self) {
         let RecordStart { position, number, offset_delta } =

@@ -17,6 +17,7 @@ mod connection;
 mod consume;
 mod definitions;
 mod definitions_source;
+mod deletions;
 mod disks;
 mod exchange;
 mod exchange_change;

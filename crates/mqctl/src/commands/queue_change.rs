@@ -7,6 +7,7 @@ use mq_client::v1::{
 };
 
 use super::{
+    deletions,
     queue::{find, group_of, groups_on, route_text, warn_of_similar_queue},
     topic::config_table,
 };
@@ -32,10 +33,20 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
     let (group, topic) = (group_of(session, &args.queue).await?, args.queue.topic);
     let keys: Vec<String> = args.set.iter().map(|(key, _)| key).chain(&args.unset).cloned().collect();
     let (set, unset) = (args.set.into_iter().collect(), args.unset);
-    let request =
-        ConfigureQueueRequest { topic: topic.clone(), group: group.clone(), set, unset, take_over: false };
+    let request = ConfigureQueueRequest {
+        topic: topic.clone(),
+        group: group.clone(),
+        set,
+        unset,
+        ..Default::default()
+    };
     let earlier = groups_on(session, &topic).await;
-    let response = session.call(session.client.configure_queue(request)).await?;
+    let change = async |allow_deletions| {
+        session.client.configure_queue(ConfigureQueueRequest { allow_deletions, ..request.clone() }).await
+    };
+    let outcome = deletions::change_with_consent(session, args.yes, change).await?;
+    let response = session.call(std::future::ready(outcome)).await?;
+    deletions::warn(session, &response.deletions);
     match earlier.filter(|earlier| !earlier.contains(&group)) {
         Some(earlier) => {
             session.say(&format!("created the queue of {group} on {topic}, and set {}", keys.join(", ")));

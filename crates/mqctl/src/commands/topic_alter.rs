@@ -1,14 +1,15 @@
 //! `mqctl topic alter`: changes configs and adds partitions.
 
+use mq_client::ClientError;
 use mq_client::v1::{AddPartitionsRequest, AlterConfigsRequest, Config, ConfigScope, ConfigSource, Topic};
 
-use super::topic::config_table;
+use super::{deletions, topic::config_table};
 use crate::{cli::TopicAlter, json, output::counted, session::Session};
 
 /// Changes configs before adding partitions, so that a refused config leaves the topic unchanged. The JSON is the topic
 /// as it is after the change; with `--dry-run`, as it would be.
 pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<()> {
-    let TopicAlter { topic: name, set, unset, partitions, dry_run, .. } = args;
+    let TopicAlter { topic: name, set, unset, partitions, move_keys, yes, dry_run, .. } = args;
     let mut topic = session.topic(&name).await?;
     let would = if dry_run { "would change" } else { "changed" };
     let mut configs = Vec::new();
@@ -21,8 +22,9 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<(
             set: set.into_iter().collect(),
             unset,
             validate_only: dry_run,
+            allow_deletions: false,
         };
-        match session.wait_for(session.client.alter_configs(request)).await {
+        match alter_configs(session, request, yes).await? {
             Ok(altered) => configs = altered,
             Err(error) => {
                 let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
@@ -34,8 +36,13 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<(
     }
     if let Some(partition_count) = partitions {
         let (topic_id, before) = (topic.topic_id, topic.partition_count);
-        let request =
-            AddPartitionsRequest { topic: name.clone(), topic_id, partition_count, validate_only: dry_run };
+        let request = AddPartitionsRequest {
+            topic: name.clone(),
+            topic_id,
+            partition_count,
+            validate_only: dry_run,
+            move_keys,
+        };
         topic = session.wait_for(session.client.add_partitions(request)).await.map_err(|error| {
             let error = anyhow::Error::from(error);
             if done.is_empty() { error } else { error.context(format!("{done}, then")) }
@@ -52,6 +59,22 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<(
         session.output.print(&[json::Topic::from(topic)], |wide| config_table(&configs, wide))?;
     }
     Ok(())
+}
+
+/// Changes the configs of a topic or their defaults, after asking if that can delete records. The inner error is the broker's.
+pub(super) async fn alter_configs(
+    session: &Session,
+    request: AlterConfigsRequest,
+    yes: bool,
+) -> anyhow::Result<Result<Vec<Config>, ClientError>> {
+    let change = async |allow_deletions| {
+        session.client.alter_configs(AlterConfigsRequest { allow_deletions, ..request.clone() }).await
+    };
+    let outcome = deletions::change_with_consent(session, yes, change).await?;
+    Ok(outcome.map(|response| {
+        deletions::warn(session, &response.deletions);
+        response.configs
+    }))
 }
 
 /// Applies changed configs to a topic that was described before the change.

@@ -2,12 +2,12 @@
 
 use mq_client::v1::{AlterConfigsRequest, ConfigScope, DescribeConfigsRequest};
 
-use super::topic::config_table;
+use super::{topic::config_table, topic_alter::alter_configs};
 use crate::{cli::TopicDefaults, json, session::Session};
 
 /// Prints all defaults, or those that have changed.
 pub(super) async fn run(session: &Session, args: TopicDefaults) -> anyhow::Result<()> {
-    let TopicDefaults { set, unset, dry_run, .. } = args;
+    let TopicDefaults { set, unset, yes, dry_run, .. } = args;
     let (scope, name) = (ConfigScope::Cluster.into(), String::new());
     let keys = Vec::from_iter(set.iter().map(|(key, _)| key).chain(&unset).cloned());
     let configs = if keys.is_empty() {
@@ -15,8 +15,9 @@ pub(super) async fn run(session: &Session, args: TopicDefaults) -> anyhow::Resul
         session.wait_for(session.client.describe_configs(request)).await?
     } else {
         let set = set.into_iter().collect();
-        let request = AlterConfigsRequest { scope, name, set, unset, validate_only: dry_run };
-        let changed = session.wait_for(session.client.alter_configs(request)).await?;
+        let request =
+            AlterConfigsRequest { scope, name, set, unset, validate_only: dry_run, allow_deletions: false };
+        let changed = alter_configs(session, request, yes).await??;
         let verb = if dry_run { "would change" } else { "changed" };
         session.say(&format!("{verb} the default of {}", keys.join(", ")));
         changed

@@ -87,6 +87,7 @@ pub(super) fn alteration(
         set: BTreeMap::from([(key.to_owned(), value.to_owned())]),
         unset: Vec::new(),
         validate_only,
+        allow_deletions: false,
     }
 }
 

@@ -161,7 +161,9 @@ async fn add_partitions(
         "the topic has {partition_count} partitions in Kafka and {present_count} in mq; mqctl topic alter {topic} \
          --partitions N adds some"
     );
-    let request = v1::AddPartitionsRequest { topic, topic_id, partition_count, validate_only };
+    // The keys have moved in Kafka already.
+    let request =
+        v1::AddPartitionsRequest { topic, topic_id, partition_count, validate_only, move_keys: true };
     destination.client.add_partitions(request).await?;
     Ok(())
 }

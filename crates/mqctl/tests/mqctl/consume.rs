@@ -14,11 +14,12 @@ async fn a_trimmed_offset_is_refused_for_one_partition_and_moved_for_several() {
         "topic trim t --to 1 -y",
     ])
     .await;
-    let said = mqctl.fails(1, "consume t -p 0 -o 0:end").await;
-    assert!(said.ends_with("(OFFSET_OUT_OF_RANGE)"), "{said}");
-    let moved = "t: not every partition has offset 0; reading from the nearest: partition 0 begins at 1, partition 1 \
-                 begins at 1\n";
-    for (range, printed, said) in [("0:end", "b\nc\n", moved), ("1:end", "b\nc\n", ""), ("-9:2", "b\n", "")] {
+    for line in ["consume t -p 0 -o 0:end", "consume t -o 0:end"] {
+        let said = mqctl.fails(1, line).await;
+        assert!(said.ends_with("(OFFSET_OUT_OF_RANGE)"), "{said}");
+    }
+    for (range, printed, said) in [("start:end", "b\nc\n", ""), ("1:end", "b\nc\n", ""), ("-9:2", "b\n", "")]
+    {
         assert_eq!(
             outcome(&mqctl.run(&format!("consume t -o {range}")).await),
             (0, printed, said),

@@ -49,7 +49,7 @@ fn records(batch: &Batch) -> Vec<Record> {
     batch.records(1 << 20).expect("it is not compressed").map(|record| record.expect("it is valid")).collect()
 }
 
-async fn client(mqctl: &Mqctl) -> Client {
+pub(crate) async fn client(mqctl: &Mqctl) -> Client {
     Client::connect([&mqctl.endpoint], Options::default()).await.expect("the broker runs")
 }
 

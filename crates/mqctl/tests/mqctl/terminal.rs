@@ -38,6 +38,19 @@ async fn a_topic_is_deleted_only_if_the_answer_is_yes() {
 
 #[tokio::test]
 #[ignore = "needs script: cargo xtask ci"]
+async fn a_retention_is_shortened_only_if_the_answer_is_yes() {
+    let (mqctl, _broker) = broker_after(&["topic create t", "produce t a b"]).await;
+    for (answer, code, said) in [("no\n", 1, "nothing was changed"), ("yes\n", 0, "changed retention.ms")] {
+        let mut alter = on_terminal(&mqctl, r#""$MQCTL" topic alter t --set retention.ms=1h"#);
+        alter.printed_until("can delete records: up to 2. Make the change? Type yes: ").await;
+        alter.write(answer).await;
+        alter.printed_until(said).await;
+        assert_eq!(alter.finish().await.status.code(), Some(code), "{answer:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn states_and_severities_are_coloured_unless_no_color_is_set() {
     let mqctl = Cluster::finding(&[Some(Severity::Error), Some(Severity::Warning)]).start().await;
     let (red, green, yellow) = ("\x1b[38;5;9m", "\x1b[38;5;10m", "\x1b[38;5;11m");

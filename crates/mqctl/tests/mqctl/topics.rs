@@ -31,10 +31,10 @@ async fn created_topics_are_listed_and_a_dry_run_creates_none() {
 
 #[tokio::test]
 async fn if_not_exists_forgives_an_existing_topic_and_no_other_error() {
-    let (mqctl, _broker) = broker_after(&["topic create t"]).await;
+    let (mqctl, _broker) = broker_after(&["topic create t -p 6"]).await;
     let ran = mqctl.run("topic create t -p 5 --if-not-exists -o json").await;
     assert_eq!((ran.status.code(), text(&ran.stderr)), (Some(0), "t exists already\n"));
-    assert_eq!(json_of(&ran)[0]["partition_count"], 1);
+    assert_eq!(json_of(&ran)[0]["partition_count"], 6);
     let said = mqctl.fails(1, "topic create u -r 2 --if-not-exists").await;
     assert!(said.starts_with("mqctl: replication_factor: "), "{said}");
 }

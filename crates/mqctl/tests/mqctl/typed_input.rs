@@ -4,6 +4,8 @@
 use std::fs;
 
 use mq_client::v1::{Header, Record};
+use mq_client::{BatchBuilder, NewRecord, v1::ProduceRequest};
+use mq_types::Compression;
 use mqctl::{
     output::printable_with_colours, queue_headers::normalize, record_format::printable_record,
     units::config_value,
@@ -79,7 +81,7 @@ async fn a_delay_beyond_the_retention_is_warned_of() {
         ("cleanup.policy=acked", "--delay 2h", false),
         ("cleanup.policy=delete --set retention.ms=-1", "--delay 2h", false),
     ] {
-        mqctl.ok(&format!("topic alter t --set {configs}")).await;
+        mqctl.ok(&format!("topic alter t --yes --set {configs}")).await;
         let said = mqctl.says(&format!("produce t a {flags}")).await;
         assert_eq!(said.contains("before these are due"), is_warned, "{configs} {flags}: {said}");
     }
@@ -92,9 +94,25 @@ async fn delayed_records_wait_and_ignored_headers_are_explained() {
         "produce t a --delay 1h",
         "produce t b --at 2100-01-01T00:00:00Z",
         "produce t c -H mq-deliver-at=4102444800",
-        "produce t d -H mq-deliver-at=4102444800 --raw-headers",
     ])
     .await;
+    assert!(
+        mqctl.fails(1, "produce t d -H mq-deliver-at=4102444800 --raw-headers").await.contains("is invalid")
+    );
+
+    // Only a Kafka client or a mirror can store such a header.
+    let mut batch = BatchBuilder::new();
+    let headers = &[("mq-deliver-at", Some(&b"4102444800"[..]))];
+    batch.push(&NewRecord { value: Some(b"d"), headers, ..NewRecord::default() }).unwrap();
+    let copy = ProduceRequest {
+        topic: "t".to_owned(),
+        partition: Some(0),
+        kafka_batch: batch.finish(Compression::None).to_bytes(),
+        expected_next_offset: Some(3),
+        ..Default::default()
+    };
+    crate::mirror::client(&mqctl).await.produce(copy).await.unwrap();
+
     assert_eq!(mqctl.json("topic describe t").await[0]["configs"]["retention.ms"], "604800000");
     assert_eq!(mqctl.ok("consume t --queue g -n 1").await, "d\n");
     let explained = mqctl.json("explain queue t").await;

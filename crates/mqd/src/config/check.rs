@@ -3,6 +3,9 @@
 use super::{Config, LoadedConfig, MEMORY_BYTES_MIN, Source};
 use mq_broker::auth::sasl::MECHANISMS;
 
+/// The smallest size that can be set for a memory budget.
+const BUDGET_BYTES_MIN: u64 = 1 << 20;
+
 impl LoadedConfig {
     /// ZeroMQ's sockets have no TLS, so certificates do not protect their ports.
     fn check_plain_ports(&self, problems: &mut Vec<String>) {
@@ -74,6 +77,21 @@ impl LoadedConfig {
                 self.source("limits.memory_bytes_max"),
                 MEMORY_BYTES_MIN >> 20
             ));
+        }
+
+        let limits = &self.config.limits;
+        for (key, size_bytes) in [
+            ("limits.produce_inflight_bytes_max", limits.produce_inflight_bytes_max),
+            ("limits.responses_bytes_max", limits.responses_bytes_max),
+            ("limits.windows_bytes_max", limits.windows_bytes_max),
+        ] {
+            if (1..BUDGET_BYTES_MIN).contains(&size_bytes) {
+                problems.push(format!(
+                    "{}: {key} is {size_bytes} bytes; set it to at least {}MiB, or to 0 to derive it from the memory",
+                    self.source(key),
+                    BUDGET_BYTES_MIN >> 20
+                ));
+            }
         }
     }
 

@@ -89,6 +89,14 @@ fn a_variable_with_a_similar_name_is_reported_and_ignored() {
 }
 
 #[test]
+fn a_memory_budget_below_the_smallest_one_is_refused() {
+    for key in ["produce_inflight_bytes_max", "responses_bytes_max", "windows_bytes_max"] {
+        let said = ConfigRun::check().file(&format!("[limits]\n{key} = \"64KiB\"")).refused();
+        assert!(said.contains(&format!("limits.{key} is 65536 bytes; set it to at least 1MiB")), "{said}");
+    }
+}
+
+#[test]
 fn a_segment_smaller_than_its_preallocation_is_refused_with_its_line() {
     let said = ConfigRun::check().file("[log]\nsegment_bytes = \"1MiB\"").refused();
     assert!(said.contains("mqd.toml:2: log.preallocate_bytes is 16777216 bytes"), "{said}");

@@ -238,7 +238,7 @@ def test_an_argument_takes_effect_or_is_reported(client, new_topic, caplog):
 
     client.produce(topic, Record(key=b"a"), key="b")
     assert "`key` has no effect" in caplog.text
-    client.create_topic(topic, partitions=2)
-    assert "partitions is 1, not 2" in caplog.text
+    with pytest.raises(Error, match="the partition count is 1, not 2"):
+        client.create_topic(topic, partitions=2)
     client.produce_atomic({topic: "d"}, group="g")
     assert "no effect without offsets" in caplog.text

@@ -1,6 +1,7 @@
 // The configs of a topic or a queue, with their documentation.
 
 import type { VNode } from "preact";
+import { failureOf } from "../api";
 import { flag, mqctl } from "../command";
 import { bytes, duration } from "../format";
 import { type Config, ConfigSource } from "../gen/mq/v1/admin_service_pb";
@@ -8,7 +9,7 @@ import { param } from "../router";
 import { Action, propose } from "./change";
 import { ParamInput } from "./controls";
 import { Badge, Card } from "./layout";
-import { Empty } from "./states";
+import { Empty, Notice } from "./states";
 import { Table } from "./table";
 
 /** A new value of these may delete records. */
@@ -19,8 +20,17 @@ interface Props {
   configs: Config[];
   kind: "topic" | "queue";
   names: string[];
-  alter: (change: { set?: Record<string, string>; unset?: string[] }, validateOnly: boolean) => Promise<unknown>;
+  alter: (change: ConfigChange, validateOnly: boolean) => Promise<{ deletions: string[] }>;
 }
+
+interface ConfigChange {
+  set?: Record<string, string>;
+  unset?: string[];
+  allowDeletions: boolean;
+}
+
+/** The broker's refusal of a change that can delete records. The group has their number. */
+const DELETIONS_REFUSAL = /^allow_deletions: (.*)\. To accept that/;
 
 function inUnits({ key, value }: Config): string | undefined {
   if (!/^\d{4,15}$/.test(value)) return undefined;
@@ -28,7 +38,22 @@ function inUnits({ key, value }: Config): string | undefined {
 }
 
 export function Configs({ configs, kind, names, alter }: Props): VNode {
-  const edit = ({ key, value, documentation, defaultValue }: Config): void =>
+  const edit = ({ key, value, documentation, defaultValue }: Config): void => {
+    // A value may delete records only after the user has seen how many: in the dry run, or else in a first refusal.
+    const warnedValues = new Set<string>();
+    const run = async (value: string, validateOnly: boolean): Promise<string[]> => {
+      const change = value ? { set: { [key]: value } } : { unset: [key] };
+      try {
+        const { deletions } = await alter({ ...change, allowDeletions: warnedValues.has(value) }, validateOnly);
+        if (deletions.length > 0) warnedValues.add(value);
+        return deletions;
+      } catch (error) {
+        const counts = DELETIONS_REFUSAL.exec(failureOf(error).message)?.[1];
+        if (!counts) throw error;
+        warnedValues.add(value);
+        throw new Error(`Nothing was changed yet, because ${counts}. Choose Change again to accept that.`);
+      }
+    };
     propose({
       title: `Change ${key}`,
       action: "Change",
@@ -45,9 +70,12 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
       lasting: "A new value may delete records, which",
       command: ({ value }) =>
         mqctl(`${kind} alter`, names, value ? flag("--set", `${key}=${value}`) : flag("--unset", key)),
-      run: ({ value }, validateOnly) => alter(value ? { set: { [key]: value } } : { unset: [key] }, validateOnly),
+      run: ({ value }, validateOnly) => run(value, validateOnly),
+      preview: (deletions) =>
+        deletions.length > 0 ? <Notice tone="warn">Warning: {deletions.join("; ")}.</Notice> : undefined,
       done: () => `Changed ${key}.`,
     });
+  };
   const isSet = (config: Config): boolean => config.source === ConfigSource.SELF;
   const rows = configs
     .filter(({ key }) => key.includes(param("q").trim()))

@@ -27,6 +27,23 @@ test("a topic from its creation to its purge", async ({ page, cluster }) => {
   expect(cluster.mqctl("topic trash list")).not.toContain("a.b");
 });
 
+test("a config that can delete records is changed only after their number was shown", async ({ page, cluster }) => {
+  await cluster.start();
+  for (const line of ["topic create t", "queue alter t g --set lock.ms=1m", "produce t a b c"]) cluster.mqctl(line);
+  await page.goto(`${cluster.url}#/queues`);
+  await follow(page, "t / g");
+  await follow(page, "Configs");
+  await press(page, "Edit filter");
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Value", { exact: true }).fill("a = 1");
+  await dialog.locator("[type=submit]").click();
+  await expect(dialog).toContainText("a new filter can delete records: up to 3");
+  expect(cluster.mqctl("queue describe t g")).not.toContain("a = 1");
+  await dialog.locator("[type=submit]").click();
+  await expect(dialog).toBeHidden();
+  expect(cluster.mqctl("queue describe t g")).toContain("a = 1");
+});
+
 test("an old tab cannot delete a new topic of the same name", async ({ page, cluster }) => {
   await cluster.start();
   cluster.mqctl("topic create orders");

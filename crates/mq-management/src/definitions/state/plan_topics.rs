@@ -1,7 +1,7 @@
 //! Compares the topics and queues of a state file with those of the cluster.
 
+use super::StatePlan;
 use super::actions::{ConfigChange, StateAction};
-use super::{StatePlan, deletions};
 use crate::definitions::file::Place;
 use mq_broker::BrokerSession;
 use mq_broker::config::{ConfigError, GroupConfig, QueueConfig, TopicConfig};
@@ -113,12 +113,6 @@ fn creation(subject: &str, properties: impl Iterator<Item = String>, configs: &C
     [if all.is_empty() { format!("+ {subject}") } else { format!("+ {subject}: {}", all.join(", ")) }]
 }
 
-fn report_deletions(plan: &mut StatePlan<'_>, place: &Place, reasons: &[&str]) {
-    if !reasons.is_empty() {
-        plan.report.loss(place, &format_args!("{} can delete records", reasons.join(" and ")));
-    }
-}
-
 fn create_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, session: &BrokerSession) {
     let name = topic.name.get_ref();
     let configs =
@@ -175,8 +169,6 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
     let configs = read_configs(plan, ("topics", name), configs, TopicConfig::check);
     if configs != existing.configs {
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
-        let after = TopicConfig::of(&Topic { configs, ..existing.clone() });
-        report_deletions(plan, place, &deletions::of_topic(&TopicConfig::of(existing), &after));
         let request = Request::AlterTopicConfigs { name: name.clone(), set, unset, validate_only: false };
         plan.add(place, StateAction::Topic(request), changes);
     }
@@ -203,6 +195,7 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
         (None, wanted) => {
             let set = wanted.unwrap_or_default();
             plan.check(place, QueueConfig::check(&set));
+            plan.check(place, QueueConfig::check_honoured(&set, &set));
             let changes = creation(&subject, std::iter::empty(), &set).into();
             (ConfigChange { set, unset: Vec::new() }, changes)
         }
@@ -214,8 +207,9 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
             );
             after.extend(wanted);
             plan.check(place, QueueConfig::check(&after));
-            report_deletions(plan, place, &deletions::of_queue(before, &after));
-            difference(&subject, before, &after)
+            let (change, lines) = difference(&subject, before, &after);
+            plan.check(place, QueueConfig::check_honoured(&change.set, &after));
+            (change, lines)
         }
     };
 

@@ -53,8 +53,8 @@ pub(in crate::commands) async fn offsets(
     Ok(session.wait_for(client.offsets_of(topic, partitions, spec)).await?)
 }
 
-/// Like [`offsets`], but moves an offset given as a number into each partition: to the end of a partition that ends
-/// before it, to the start of one that begins after it. Prints a message that names these partitions.
+/// Like [`offsets`], but moves an offset given as a number to the end of each partition that ends before it, and prints a
+/// message that names these partitions. An offset that was deleted is left for the broker to refuse.
 pub(super) async fn offsets_clamped(
     session: &Session,
     topic: &str,
@@ -62,17 +62,14 @@ pub(super) async fn offsets_clamped(
     point: OffsetBound,
 ) -> anyhow::Result<Vec<i64>> {
     let OffsetBound::Offset(asked) = point else { return offsets(session, topic, partitions, point).await };
-    let starts = offsets(session, topic, partitions, OffsetBound::Start).await?;
     let ends = session.wait_for(session.client.high_watermarks_of(topic, partitions)).await?;
     let mut others = Vec::new();
     let mut found = Vec::with_capacity(partitions.len());
-    for ((partition, start), end) in partitions.iter().zip(starts).zip(ends) {
-        match asked {
-            _ if asked < start => others.push(format!("partition {partition} begins at {start}")),
-            _ if asked > end => others.push(format!("partition {partition} ends at {end}")),
-            _ => {}
+    for (partition, end) in partitions.iter().zip(ends) {
+        if asked > end {
+            others.push(format!("partition {partition} ends at {end}"));
         }
-        found.push(asked.min(end).max(start));
+        found.push(asked.min(end));
     }
     if !others.is_empty() {
         let more = others.len().saturating_sub(PARTITIONS_NAMED_MAX);

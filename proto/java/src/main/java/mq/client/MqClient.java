@@ -104,8 +104,8 @@ public final class MqClient implements AutoCloseable {
   }
 
   /**
-   * Creates a topic. An existing one is left unchanged. Zero partitions stand for the cluster's
-   * default.
+   * Creates a topic. An existing one is left unchanged, and is an error if it has fewer partitions.
+   * Zero partitions stand for the cluster's default.
    */
   public void createTopic(String topic, int partitions) {
     createTopic(topic, partitions, 0, Map.of());

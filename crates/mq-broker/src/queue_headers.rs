@@ -1,0 +1,50 @@
+//! Refuses records whose delay, time to live or priority would not be honoured.
+//!
+//! The native APIs check each request before its records join those of other callers, so only its sender gets the error.
+//! The Kafka port does not check, because Kafka accepts any header.
+
+use crate::api::{Error, invalid};
+use mq_model::config::TopicConfig;
+use mq_model::image::Topic;
+use mq_types::{Batch, Compression, queue_header};
+
+/// What the keys of the checked headers begin with.
+const KEY_PREFIX: &[u8] = b"mq-";
+/// A compressed batch is examined only up to this size, because no budget counts the memory of its records.
+const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
+
+/// Checks the headers of one record for a topic with these configs.
+///
+/// # Errors
+/// A queue would not act on a header as the producer intends.
+pub fn check_queue_headers<'a>(
+    _config: &TopicConfig,
+    headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> Result<(), Error> {
+    for (key, value) in headers {
+        queue_header::check(key, value).map_err(|problem| invalid("headers", problem))?;
+    }
+    Ok(())
+}
+
+/// Applies [`check_queue_headers`] to a batch that its producer has encoded. A malformed batch is left to its leader.
+///
+/// # Errors
+/// As for [`check_queue_headers`].
+pub fn check_queue_headers_of_batch(topic: &Topic, batch: &Batch) -> Result<(), Error> {
+    // A second decompression would slow down producers of plain logs, on which these headers have no effect.
+    if topic.queues.is_empty() && batch.compression() != Ok(Compression::None) {
+        return Ok(());
+    }
+
+    let Ok(mut records) = batch.records(DECOMPRESSED_BYTES_MAX) else { return Ok(()) };
+    if memchr::memmem::find(records.data(), KEY_PREFIX).is_none() {
+        return Ok(());
+    }
+
+    let config = TopicConfig::of(topic);
+    while let Some(headers) = records.next_headers() {
+        check_queue_headers(&config, headers)?;
+    }
+    Ok(())
+}

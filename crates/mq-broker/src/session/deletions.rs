@@ -1,0 +1,254 @@
+//! Says how many records a change of configs can delete, so that an operator can be asked first.
+//!
+//! The gRPC API and state files use this for topics, their defaults and queues alike. `hazards` lists the changes.
+
+mod hazards;
+
+use super::BrokerSession;
+use crate::api::{Error, invalid};
+use crate::census::{Census, pending_count};
+use crate::queueing::ResolvedQueue;
+use crate::wall_ms;
+use futures::{StreamExt, stream};
+use hazards::{Hazard, QueueRecords, TopicRecords};
+use mq_model::access::Operation::{Alter, AlterConfigs};
+use mq_model::config::topic_defaults::has_effect;
+use mq_model::config::{QueueConfig, TopicConfig};
+use mq_model::image::Topic;
+use mq_model::queues::Summary;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+
+/// How many topics are counted at the same time, for a change of their defaults.
+const TOPICS_CONCURRENT_MAX_COUNT: usize = 16;
+
+type Configs = BTreeMap<String, String>;
+
+/// The records that one change can delete, by cause.
+#[derive(Debug, Default)]
+pub struct Deletions(BTreeMap<&'static str, Affected>);
+
+#[derive(Debug, Default)]
+struct Affected {
+    records_count: u64,
+    /// How many of the records are beyond the new retention time already.
+    expired_count: u64,
+    /// How many of the records a queue has not settled.
+    unsettled_count: u64,
+    /// The partitions that have not answered, and may have any number of records.
+    unknown_partitions_count: usize,
+    topics_count: usize,
+}
+
+impl Deletions {
+    /// A sentence for each cause, including those that affect only future records.
+    pub fn all(&self) -> Vec<String> {
+        self.0.iter().map(|(cause, affected)| affected.describe(cause)).collect()
+    }
+
+    /// A sentence for each cause that affects existing records.
+    ///
+    /// # Errors
+    /// There is such a cause, and the client has not allowed deletions.
+    pub fn confirm(mut self, is_allowed: bool) -> Result<Vec<String>, Error> {
+        self.0.retain(|_, affected| !affected.is_empty());
+        if self.0.is_empty() || is_allowed {
+            return Ok(self.all());
+        }
+        let problem =
+            format_args!("{}. To accept that, set this field, or add --yes in mqctl", self.all().join("; "));
+        Err(invalid("allow_deletions", problem))
+    }
+
+    fn add(&mut self, cause: &'static str, affected: &Affected) {
+        let sum = self.0.entry(cause).or_default();
+        sum.records_count += affected.records_count;
+        sum.expired_count += affected.expired_count;
+        sum.unsettled_count += affected.unsettled_count;
+        sum.unknown_partitions_count += affected.unknown_partitions_count;
+        sum.topics_count += usize::from(!affected.is_empty());
+    }
+}
+
+impl Affected {
+    fn is_empty(&self) -> bool {
+        self.records_count == 0 && self.unknown_partitions_count == 0
+    }
+
+    fn describe(&self, cause: &str) -> String {
+        if self.is_empty() {
+            return format!("{cause} can delete records: none of the existing ones");
+        }
+
+        let mut text = format!("{cause} can delete records: up to {}", self.records_count);
+        let details = [
+            (self.topics_count > 1, format!(" in {} topics", self.topics_count)),
+            (self.expired_count > 0, format!(", {} of them at once", self.expired_count)),
+            (
+                self.unsettled_count > 0,
+                format!(", including {} that a queue has not settled", self.unsettled_count),
+            ),
+        ];
+        text.extend(details.into_iter().filter_map(|(applies, detail)| applies.then_some(detail)));
+        if let count @ 1.. = self.unknown_partitions_count {
+            let _ = write!(text, ", and those of {count} unavailable partitions");
+        }
+        text
+    }
+}
+
+/// Counts what the changes of one request can delete, within a common time limit. Each call needs the permissions of its
+/// change. An invalid change deletes nothing, because it is refused later.
+pub struct DeletionCalls<'a> {
+    client: &'a BrokerSession,
+    census: Census,
+}
+
+impl<'a> DeletionCalls<'a> {
+    pub(super) fn new(client: &'a BrokerSession) -> DeletionCalls<'a> {
+        DeletionCalls { client, census: Census::begin(client) }
+    }
+
+    /// For a change of a topic's configs.
+    pub async fn of_topic(&self, name: &str, set: &Configs, unset: &[String]) -> Result<Deletions, Error> {
+        self.client.require_topic(AlterConfigs, name)?;
+        let mut deletions = Deletions::default();
+        let (Ok(topic), Ok(_)) = (self.client.look_up_topic(name), TopicConfig::parse(set)) else {
+            return Ok(deletions);
+        };
+
+        let configs = changed(&topic.configs, set, unset);
+        if TopicConfig::check_tiering("set", &topic.configs, &configs).is_err() {
+            return Ok(deletions);
+        }
+        for hazard in hazards::of_topic(&topic, &Topic { configs, ..Topic::clone(&topic) }) {
+            deletions.add(hazard.cause, &self.count_in_topic(&topic, hazard.affects).await);
+        }
+        Ok(deletions)
+    }
+
+    /// For a change of the cluster's defaults, which reaches all topics that do not set these configs themselves.
+    pub async fn of_defaults(&self, set: &Configs, unset: &[String]) -> Result<Deletions, Error> {
+        self.client.count_if_error(self.client.configs_to_alter().of_brokers())?;
+        let mut deletions = Deletions::default();
+        if TopicConfig::parse(set).is_err() {
+            return Ok(deletions);
+        }
+
+        let image = self.client.node().images.current();
+        let mut defaults = changed(&image.topic_defaults(), set, unset);
+        defaults.retain(|name, value| has_effect(name, value));
+        let defaults = Arc::new(defaults);
+
+        let mut found = Vec::new();
+        for topic in image.names.values().map(|id| &image.topics[id]) {
+            let after = Topic { defaults: Arc::clone(&defaults), ..Topic::clone(topic) };
+            found.extend(hazards::of_topic(topic, &after).into_iter().map(|it| (Arc::clone(topic), it)));
+        }
+
+        let counts = stream::iter(0..found.len()).map(|index| {
+            let (topic, Hazard { cause, affects }) = found[index].clone();
+            async move { (cause, self.count_in_topic(&topic, affects).await) }
+        });
+        let mut counts = counts.buffer_unordered(TOPICS_CONCURRENT_MAX_COUNT);
+        while let Some((cause, affected)) = counts.next().await {
+            deletions.add(cause, &affected);
+        }
+        Ok(deletions)
+    }
+
+    /// For a change of a queue's configs. A new queue has no records to lose.
+    pub async fn of_queue(
+        &self,
+        topic: &str,
+        group: &str,
+        set: &Configs,
+        unset: &[String],
+    ) -> Result<Deletions, Error> {
+        let mut deletions = Deletions::default();
+        let Ok(queue) = self.client.look_up_topic(topic).and_then(|topic| ResolvedQueue::of(&topic, group))
+        else {
+            return Ok(deletions);
+        };
+        let configs = changed(queue.configs(), set, unset);
+        let hazards = hazards::of_queue(queue.configs(), &configs);
+        if hazards.is_empty() || QueueConfig::check(&configs).is_err() {
+            return Ok(deletions);
+        }
+        self.client.queues().authorize_operator((AlterConfigs, topic), (Alter, group))?;
+
+        let summaries = self.census.summaries(&queue).await;
+        let config = QueueConfig::of(&configs);
+        for Hazard { cause, affects } in hazards {
+            let mut affected = Affected::default();
+            for summary in summaries.iter().filter(|_| !matches!(affects, QueueRecords::Future)) {
+                match summary {
+                    Ok(summary) => affected.records_count += count_in_queue(summary, affects, &config),
+                    Err(_) => affected.unknown_partitions_count += 1,
+                }
+            }
+            deletions.add(cause, &affected);
+        }
+        Ok(deletions)
+    }
+
+    async fn count_in_topic(&self, topic: &Arc<Topic>, affects: TopicRecords) -> Affected {
+        // A queue's unsettled records are mostly the newest, so the longest backlog of a partition includes the others.
+        let mut unsettled_counts = vec![Some(0); topic.partitions.len()];
+        for queue in
+            Vec::from_iter(topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok()))
+        {
+            for (longest, summary) in unsettled_counts.iter_mut().zip(self.census.summaries(&queue).await) {
+                let count = summary.ok().map(|summary| pending_count(&summary) + summary.dead_count);
+                *longest = longest.zip(count).map(|(longest, count)| count.max(longest));
+            }
+        }
+
+        let mut affected = Affected::default();
+        for (bounds, unsettled_count) in self.census.bounds(topic).await.into_iter().zip(unsettled_counts) {
+            let (Ok(bounds), Some(unsettled_count)) = (bounds, unsettled_count) else {
+                affected.unknown_partitions_count += 1;
+                continue;
+            };
+            let stored_count = bounds.high_watermark.0.saturating_sub(bounds.log_start.0);
+            match affects {
+                TopicRecords::Stored { .. } => {
+                    affected.records_count += stored_count;
+                    affected.unsettled_count += unsettled_count;
+                }
+                TopicRecords::Settled => {
+                    affected.records_count += stored_count.saturating_sub(unsettled_count);
+                }
+                TopicRecords::Unsettled => affected.records_count += unsettled_count,
+            }
+        }
+
+        if let TopicRecords::Stored { age_ms_max: Some(age_ms) } = affects
+            && affected.records_count > 0
+        {
+            let counts = self.census.older_than(topic, wall_ms().saturating_sub(age_ms).max(0)).await;
+            affected.expired_count = counts.into_iter().flatten().sum();
+        }
+        affected
+    }
+}
+
+fn count_in_queue(summary: &Summary, affects: QueueRecords, config: &QueueConfig) -> u64 {
+    let pending_count = pending_count(summary);
+    let exceeds_size = |max| summary.ready_bytes.is_none_or(|bytes| bytes > max);
+    match affects {
+        QueueRecords::Unsettled => pending_count + summary.dead_count,
+        QueueRecords::Pending => pending_count,
+        QueueRecords::Surplus if config.bytes_max.is_some_and(exceeds_size) => pending_count,
+        QueueRecords::Surplus => pending_count.saturating_sub(config.ready_records_max.unwrap_or(u64::MAX)),
+        QueueRecords::Future => 0,
+    }
+}
+
+fn changed(configs: &Configs, set: &Configs, unset: &[String]) -> Configs {
+    let mut configs = configs.clone();
+    configs.retain(|key, _| !unset.contains(key));
+    configs.extend(set.clone());
+    configs
+}

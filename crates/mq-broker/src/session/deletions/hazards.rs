@@ -1,0 +1,107 @@
+//! Finds the changes of configs that can delete records which would otherwise be kept.
+
+use mq_model::config::{QueueConfig, TopicConfig};
+use mq_model::image::Topic;
+use std::collections::BTreeMap;
+
+/// One way in which a change can delete records.
+#[derive(Clone, Copy)]
+pub(super) struct Hazard<Records> {
+    /// The subject of "can delete records".
+    pub(super) cause: &'static str,
+    pub(super) affects: Records,
+}
+
+/// The records of a topic that a change puts at risk.
+#[derive(Clone, Copy)]
+pub(super) enum TopicRecords {
+    /// All of them. Those above the age limit, if there is one, are deleted at once.
+    Stored { age_ms_max: Option<i64> },
+    /// Those that every queue has settled.
+    Settled,
+    /// Those that a queue has not settled.
+    Unsettled,
+}
+
+/// The records of a queue that a change puts at risk.
+#[derive(Clone, Copy)]
+pub(super) enum QueueRecords {
+    /// All of them, including dead letters.
+    Unsettled,
+    /// All but the dead letters.
+    Pending,
+    /// Those beyond the new length limits.
+    Surplus,
+    /// Only those that are appended afterwards.
+    Future,
+}
+
+/// Whether a limit falls. `None` is no limit.
+fn falls<T: Ord>(before: Option<T>, after: Option<T>) -> bool {
+    after.is_some_and(|after| before.is_none_or(|before| after < before))
+}
+
+fn select<Records, const COUNT: usize>(all: [(bool, &'static str, Records); COUNT]) -> Vec<Hazard<Records>> {
+    all.into_iter().filter_map(|(holds, cause, affects)| holds.then_some(Hazard { cause, affects })).collect()
+}
+
+/// The retention time that also deletes unsettled records, which the built-in one does not.
+fn explicit_retention_ms(topic: &Topic) -> Option<i64> {
+    let is_set = TopicConfig::set_or_inherited(topic).contains_key("retention.ms");
+    TopicConfig::of(topic).retention_ms.filter(|_| is_set)
+}
+
+pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecords>> {
+    let (before, after) = (TopicConfig::of(topic), TopicConfig::of(changed));
+    let lag_ms = |config: &TopicConfig| config.compaction.map(|it| it.lag_ms_min);
+    let tombstone_ms = |config: &TopicConfig| config.compaction.map(|it| it.delete_retention_ms);
+
+    let is_shorter = falls(before.retention_ms, after.retention_ms);
+    let reaches_queues =
+        !topic.queues.is_empty() && falls(explicit_retention_ms(topic), explicit_retention_ms(changed));
+    let compacts_earlier =
+        falls(lag_ms(&before), lag_ms(&after)) || falls(tombstone_ms(&before), tombstone_ms(&after));
+    let stored = TopicRecords::Stored { age_ms_max: None };
+    select([
+        (is_shorter, "a shorter retention time", TopicRecords::Stored { age_ms_max: after.retention_ms }),
+        (
+            reaches_queues && !is_shorter,
+            "a retention time that also applies to queues",
+            TopicRecords::Unsettled,
+        ),
+        (falls(before.retention_bytes, after.retention_bytes), "a smaller retention size", stored),
+        (compacts_earlier, "new or earlier compaction", stored),
+        (after.deletes_acked && !before.deletes_acked, "cleanup.policy=acked", TopicRecords::Settled),
+    ])
+}
+
+pub(super) fn of_queue(
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Vec<Hazard<QueueRecords>> {
+    let filter = after.get(QueueConfig::FILTER);
+    let has_new_filter = filter.is_some() && filter != before.get(QueueConfig::FILTER);
+    let (before, after) = (QueueConfig::of(before), QueueConfig::of(after));
+
+    // A record that overflows or fails becomes a dead letter, and is lost only if those are discarded.
+    let discards = !after.keeps_dead_letters;
+    let dropped = |limit: fn(&QueueConfig) -> Option<u64>| {
+        let dropping = |config: &QueueConfig| limit(config).filter(|_| !config.refuses_overflow);
+        falls(dropping(&before), dropping(&after))
+    };
+    let is_shorter = dropped(|it| it.ready_records_max) || dropped(|it| it.bytes_max);
+    let ends_earlier = falls(before.idle_ms_max, after.idle_ms_max)
+        || (after.ends_with_consumers && !before.ends_with_consumers);
+    select([
+        (discards && before.keeps_dead_letters, "dead.letters=discard", QueueRecords::Unsettled),
+        (discards && is_shorter, "a lower length limit", QueueRecords::Surplus),
+        (
+            discards && falls(before.attempts_max, after.attempts_max),
+            "a lower delivery limit",
+            QueueRecords::Pending,
+        ),
+        (discards && falls(before.ttl_ms, after.ttl_ms), "a shorter time to live", QueueRecords::Future),
+        (has_new_filter, "a new filter", QueueRecords::Pending),
+        (ends_earlier, "deleting the queue when it is unused", QueueRecords::Unsettled),
+    ])
+}
