@@ -92,6 +92,9 @@ pub struct PolicySet {
     /// If several policies match, only the one with the highest priority applies
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     pub priority: i64,
+    /// Do not ask for confirmation if the policy can delete existing messages
+    #[arg(short, long)]
+    pub yes: bool,
     /// Only validate the policy, and count the queues that it would apply to
     #[arg(long)]
     pub dry_run: bool,
@@ -104,6 +107,9 @@ pub struct PolicySet {
 pub struct PolicyDelete {
     /// The name of the policy
     pub name: String,
+    /// Do not ask for confirmation if its queues can lose existing messages without it
+    #[arg(short, long)]
+    pub yes: bool,
     /// Only check whether it could be deleted
     #[arg(long)]
     pub dry_run: bool,

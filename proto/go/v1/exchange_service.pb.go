@@ -1323,11 +1323,12 @@ func (x *ListPoliciesResponse) GetNextPageToken() string {
 }
 
 type SetPolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Policy         *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	ValidateOnly   bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`       // reports `deletions` instead of failing because of them
+	AllowDeletions bool                   `protobuf:"varint,3,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"` // as in AlterConfigsRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SetPolicyRequest) Reset() {
@@ -1374,9 +1375,17 @@ func (x *SetPolicyRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *SetPolicyRequest) GetAllowDeletions() bool {
+	if x != nil {
+		return x.AllowDeletions
+	}
+	return false
+}
+
 type SetPolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	QueueCount    int32                  `protobuf:"varint,1,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"` // of the queues that follow it, or would
+	Deletions     []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`                      // as in AlterConfigsResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1418,13 +1427,21 @@ func (x *SetPolicyResponse) GetQueueCount() int32 {
 	return 0
 }
 
+func (x *SetPolicyResponse) GetDeletions() []string {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
 type DeletePolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	VirtualHost   string                 `protobuf:"bytes,1,opt,name=virtual_host,json=virtualHost,proto3" json:"virtual_host,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	VirtualHost    string                 `protobuf:"bytes,1,opt,name=virtual_host,json=virtualHost,proto3" json:"virtual_host,omitempty"`
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	ValidateOnly   bool                   `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`       // as in SetPolicyRequest
+	AllowDeletions bool                   `protobuf:"varint,4,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"` // as in AlterConfigsRequest; the policy that takes over may have lower limits
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeletePolicyRequest) Reset() {
@@ -1478,9 +1495,17 @@ func (x *DeletePolicyRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *DeletePolicyRequest) GetAllowDeletions() bool {
+	if x != nil {
+		return x.AllowDeletions
+	}
+	return false
+}
+
 type DeletePolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Existed       bool                   `protobuf:"varint,1,opt,name=existed,proto3" json:"existed,omitempty"`
+	Deletions     []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // as in AlterConfigsResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1520,6 +1545,13 @@ func (x *DeletePolicyResponse) GetExisted() bool {
 		return x.Existed
 	}
 	return false
+}
+
+func (x *DeletePolicyResponse) GetDeletions() []string {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
 }
 
 type DeclareExchangeRequest struct {
@@ -2632,19 +2664,23 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"\fvirtual_host\x18\x03 \x01(\tR\vvirtualHost\"i\n" +
 	"\x14ListPoliciesResponse\x12)\n" +
 	"\bpolicies\x18\x01 \x03(\v2\r.mq.v1.PolicyR\bpolicies\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"^\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x87\x01\n" +
 	"\x10SetPolicyRequest\x12%\n" +
 	"\x06policy\x18\x01 \x01(\v2\r.mq.v1.PolicyR\x06policy\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"4\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12'\n" +
+	"\x0fallow_deletions\x18\x03 \x01(\bR\x0eallowDeletions\"R\n" +
 	"\x11SetPolicyResponse\x12\x1f\n" +
 	"\vqueue_count\x18\x01 \x01(\x05R\n" +
-	"queueCount\"q\n" +
+	"queueCount\x12\x1c\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\x9a\x01\n" +
 	"\x13DeletePolicyRequest\x12!\n" +
 	"\fvirtual_host\x18\x01 \x01(\tR\vvirtualHost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"0\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12'\n" +
+	"\x0fallow_deletions\x18\x04 \x01(\bR\x0eallowDeletions\"N\n" +
 	"\x14DeletePolicyResponse\x12\x18\n" +
-	"\aexisted\x18\x01 \x01(\bR\aexisted\"\x89\x02\n" +
+	"\aexisted\x18\x01 \x01(\bR\aexisted\x12\x1c\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\x89\x02\n" +
 	"\x16DeclareExchangeRequest\x12!\n" +
 	"\fvirtual_host\x18\x01 \x01(\tR\vvirtualHost\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\tR\bexchange\x12\x12\n" +

@@ -41,7 +41,7 @@ type ProducerServiceClient interface {
 	// would send them again.
 	//
 	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
-	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`, or if it is no valid key.
+	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`. Otherwise it must be valid.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
 	// For: libraries.
 	// Needs: write topic.
@@ -225,7 +225,7 @@ type ProducerServiceServer interface {
 	// would send them again.
 	//
 	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
-	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`, or if it is no valid key.
+	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`. Otherwise it must be valid.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
 	// For: libraries.
 	// Needs: write topic.

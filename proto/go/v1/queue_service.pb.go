@@ -343,7 +343,7 @@ type Ack struct {
 	LockTokens [][]byte               `protobuf:"bytes,1,rep,name=lock_tokens,json=lockTokens,proto3" json:"lock_tokens,omitempty"`
 	Action     AckAction              `protobuf:"varint,2,opt,name=action,proto3,enum=mq.v1.AckAction" json:"action,omitempty"`
 	// With RELEASE, the time until the next delivery; with RENEW, how long the lock lasts from now on. Absent: as the
-	// queue's configs say.
+	// queue's configs say. Other actions refuse a delay.
 	DelayMs       *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
 	unknownFields protoimpl.UnknownFields
@@ -468,8 +468,8 @@ type PullRequest struct {
 	MaxRecords int32                  `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`      // 0: 100; a response may have fewer, although more are ready
 	MaxWaitMs  *int32                 `protobuf:"varint,4,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"` // for the first record; absent: 500; 0: return at once
 	LockMs     int32                  `protobuf:"varint,5,opt,name=lock_ms,json=lockMs,proto3" json:"lock_ms,omitempty"`                  // 0: the queue's lock.ms
-	// The queue's config `filter` that this worker needs; empty: none; absent: whichever the queue has. A queue with another
-	// filter gives this worker nothing until that has been unused for 10 s, and then gets this one.
+	// The queue's config `filter` that this worker needs; empty: none; absent: whichever the queue has. A new queue gets
+	// this filter. If the queue has another one, the call fails with INVALID_REQUEST.
 	Filter        *string `protobuf:"bytes,6,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -849,7 +849,7 @@ type WorkStart struct {
 	// How many records the worker processes at once; absent: 1. A worker that has answered more than that in about the
 	// last second may hold as many as it has answered.
 	Concurrency *int32  `protobuf:"varint,6,opt,name=concurrency,proto3,oneof" json:"concurrency,omitempty"`
-	Filter      *string `protobuf:"bytes,7,opt,name=filter,proto3,oneof" json:"filter,omitempty"` // as in PullRequest; `started` comes when the queues have it
+	Filter      *string `protobuf:"bytes,7,opt,name=filter,proto3,oneof" json:"filter,omitempty"` // as in PullRequest
 	// A random text of 16 to 128 bytes, such as a UUID, which is new each time that the worker starts. Empty: the session
 	// ends with this stream, which saves a log write for each delivery.
 	SessionId string `protobuf:"bytes,8,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -1444,7 +1444,7 @@ type StreamingPullStart struct {
 	MaxOutstandingBytes   int64   `protobuf:"varint,4,opt,name=max_outstanding_bytes,json=maxOutstandingBytes,proto3" json:"max_outstanding_bytes,omitempty"` // 0: no limit; a single record may be larger
 	LockMs                int32   `protobuf:"varint,5,opt,name=lock_ms,json=lockMs,proto3" json:"lock_ms,omitempty"`                                          // 0: the queue's lock.ms
 	FirstLimit            *int32  `protobuf:"varint,6,opt,name=first_limit,json=firstLimit,proto3,oneof" json:"first_limit,omitempty"`                        // as if a StreamingPullLimit had come before the first record
-	Filter                *string `protobuf:"bytes,7,opt,name=filter,proto3,oneof" json:"filter,omitempty"`                                                   // as in PullRequest; `started` comes when the queues have it
+	Filter                *string `protobuf:"bytes,7,opt,name=filter,proto3,oneof" json:"filter,omitempty"`                                                   // as in PullRequest
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3028,7 +3028,7 @@ type QueuePartition struct {
 	InvalidHeaderCount      int64   `protobuf:"varint,16,opt,name=invalid_header_count,json=invalidHeaderCount,proto3" json:"invalid_header_count,omitempty"`
 	LastInvalidHeaderOffset int64   `protobuf:"varint,17,opt,name=last_invalid_header_offset,json=lastInvalidHeaderOffset,proto3" json:"last_invalid_header_offset,omitempty"` // of the newest such record, if there is one
 	FilteredCount           int64   `protobuf:"varint,18,opt,name=filtered_count,json=filteredCount,proto3" json:"filtered_count,omitempty"`                                   // records that did not match the filter, since the leader was elected
-	WantedFilter            *string `protobuf:"bytes,19,opt,name=wanted_filter,json=wantedFilter,proto3,oneof" json:"wanted_filter,omitempty"`                                 // that of a worker which waits until the queue's own is unused; empty: none
+	WantedFilter            *string `protobuf:"bytes,19,opt,name=wanted_filter,json=wantedFilter,proto3,oneof" json:"wanted_filter,omitempty"`                                 // that of a RocketMQ consumer which waits until the queue's own is unused; empty: none
 	CommittedCount          int64   `protobuf:"varint,20,opt,name=committed_count,json=committedCount,proto3" json:"committed_count,omitempty"`                                // half messages among the parked records that have yet to be appended to their topic
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache

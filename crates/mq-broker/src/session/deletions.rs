@@ -1,8 +1,9 @@
 //! Says how many records a change of configs can delete, so that an operator can be asked first.
 //!
-//! The gRPC API and state files use this for topics, their defaults and queues alike. `hazards` lists the changes.
+//! The gRPC API and state files use this for topics, their defaults, queues and policies alike. `hazards` lists the changes.
 
 mod hazards;
+mod policies;
 
 use super::BrokerSession;
 use crate::api::{Error, invalid};
@@ -178,19 +179,33 @@ impl<'a> DeletionCalls<'a> {
         }
         self.client.queues().authorize_operator((AlterConfigs, topic), (Alter, group))?;
 
-        let summaries = self.census.summaries(&queue).await;
-        let config = QueueConfig::of(&configs);
+        for (cause, affected) in self.count_in_queue(&queue, &configs, hazards).await {
+            deletions.add(cause, &affected);
+        }
+        Ok(deletions)
+    }
+
+    /// `configs`: those of the queue after the change.
+    async fn count_in_queue(
+        &self,
+        queue: &ResolvedQueue,
+        configs: &Configs,
+        hazards: Vec<Hazard<QueueRecords>>,
+    ) -> Vec<(&'static str, Affected)> {
+        let summaries = self.census.summaries(queue).await;
+        let config = QueueConfig::of(configs);
+        let mut counts = Vec::new();
         for Hazard { cause, affects } in hazards {
             let mut affected = Affected::default();
             for summary in summaries.iter().filter(|_| !matches!(affects, QueueRecords::Future)) {
                 match summary {
-                    Ok(summary) => affected.records_count += count_in_queue(summary, affects, &config),
+                    Ok(summary) => affected.records_count += count_in_partition(summary, affects, &config),
                     Err(_) => affected.unknown_partitions_count += 1,
                 }
             }
-            deletions.add(cause, &affected);
+            counts.push((cause, affected));
         }
-        Ok(deletions)
+        counts
     }
 
     async fn count_in_topic(&self, topic: &Arc<Topic>, affects: TopicRecords) -> Affected {
@@ -234,7 +249,7 @@ impl<'a> DeletionCalls<'a> {
     }
 }
 
-fn count_in_queue(summary: &Summary, affects: QueueRecords, config: &QueueConfig) -> u64 {
+fn count_in_partition(summary: &Summary, affects: QueueRecords, config: &QueueConfig) -> u64 {
     let pending_count = pending_count(summary);
     let exceeds_size = |max| summary.ready_bytes.is_none_or(|bytes| bytes > max);
     match affects {

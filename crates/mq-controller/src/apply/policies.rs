@@ -6,7 +6,6 @@
 use super::amqp_topics::change_host;
 use mq_model::amqp::{DerivedConfigs, PolicyTarget, QueueType, stored};
 use mq_model::image::{DeclaredQueue, Image, Policy};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Adds or replaces a policy, or with `None` removes it. The queues that it affects follow in the same command.
@@ -49,21 +48,11 @@ pub(super) fn follow_policies(image: &mut Image, host: &str, name: &str, previou
     }
     image.topics.change(topic_id, |topic| {
         if let Some(info) = topic.queues.get_mut(DeclaredQueue::GROUP) {
-            replace_differing(&mut info.configs, &old.of_queue, &new.of_queue);
+            DerivedConfigs::replace_differing(&mut info.configs, &old.of_queue, &new.of_queue);
         }
         // An adopted topic has other readers, whose records no policy may delete.
         if !has_adopted_topic {
-            replace_differing(&mut topic.configs, &old.of_topic, &new.of_topic);
+            DerivedConfigs::replace_differing(&mut topic.configs, &old.of_topic, &new.of_topic);
         }
     });
-}
-
-fn replace_differing(
-    configs: &mut BTreeMap<String, String>,
-    old: &BTreeMap<String, String>,
-    new: &BTreeMap<String, String>,
-) {
-    configs.retain(|key, _| new.contains_key(key) || !old.contains_key(key));
-    let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
-    configs.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
 }

@@ -38,6 +38,13 @@ impl DerivedConfigs {
             },
         }
     }
+
+    /// Changes those of `configs` in which two derivations differ. The others keep what an operator has set.
+    pub fn replace_differing(configs: &mut Configs, old: &Configs, new: &Configs) {
+        configs.retain(|key, _| new.contains_key(key) || !old.contains_key(key));
+        let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
+        configs.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
+    }
 }
 
 fn stream_configs(arguments: &Table) -> Configs {

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use mq_client::v1::{self, DeletePolicyRequest, SetPolicyRequest};
 
+use super::deletions;
 use crate::{
     cli::vhost::{Policy, PolicyDelete, PolicySet},
     json::exchange::{AffectedQueues, Changed},
@@ -36,20 +37,38 @@ async fn list(session: &Session, vhost: Option<String>) -> anyhow::Result<()> {
 }
 
 async fn set(session: &Session, args: PolicySet) -> anyhow::Result<()> {
-    let PolicySet { name, pattern, definition, apply_to, priority, dry_run, host } = args;
+    let PolicySet { name, pattern, definition, apply_to, priority, yes, dry_run, host } = args;
     let policy =
         v1::Policy { virtual_host: host.vhost, name: name.clone(), pattern, apply_to, priority, definition };
-    let request = SetPolicyRequest { policy: Some(policy), validate_only: dry_run };
-    let queue_count = session.call(session.client.set_policy(request)).await?.queue_count;
+    let change = async |allow_deletions| {
+        let request =
+            SetPolicyRequest { policy: Some(policy.clone()), validate_only: dry_run, allow_deletions };
+        session.client.set_policy(request).await
+    };
+    let response = deletions::change_with_consent(session, yes, change).await??;
+    deletions::warn(session, &response.deletions);
+
+    let queue_count = response.queue_count;
     let done = if dry_run { "would set" } else { "set" };
     session.say(&format!("{done} the policy {name}, for {} so far", counted(queue_count, "queue")));
     session.output.print_json(&AffectedQueues { queue_count, dry_run })
 }
 
-async fn delete(session: &Session, PolicyDelete { name, dry_run, host }: PolicyDelete) -> anyhow::Result<()> {
-    let request =
-        DeletePolicyRequest { virtual_host: host.vhost.clone(), name: name.clone(), validate_only: dry_run };
-    let existed = session.call(session.client.delete_policy(request)).await?.existed;
+async fn delete(session: &Session, args: PolicyDelete) -> anyhow::Result<()> {
+    let PolicyDelete { name, yes, dry_run, host } = args;
+    let change = async |allow_deletions| {
+        let request = DeletePolicyRequest {
+            virtual_host: host.vhost.clone(),
+            name: name.clone(),
+            validate_only: dry_run,
+            allow_deletions,
+        };
+        session.client.delete_policy(request).await
+    };
+    let response = deletions::change_with_consent(session, yes, change).await??;
+    deletions::warn(session, &response.deletions);
+
+    let existed = response.existed;
     ensure!(
         existed,
         "there is no policy {name:?} in the virtual host {:?}; see mqctl policy list",

@@ -187,7 +187,7 @@ impl Template {
         self.at_ms.map(|at_ms| at_ms.saturating_sub(Timestamp::now().as_millisecond())).or(self.delay_ms)
     }
 
-    /// Applies the template to a record that was read. The partition and the due time of the command line win over
+    /// Applies the template to a record that was read. The key, the partition and the due time of the command line win over
     /// those of the record.
     pub(super) fn fill(&self, read: ProducerRecord) -> ProducerRecord {
         let mut headers: Vec<_> = self.headers.iter().cloned().chain(read.headers).collect();
@@ -201,7 +201,7 @@ impl Template {
         }
         ProducerRecord {
             partition: self.partition.or(read.partition),
-            key: read.key.or_else(|| self.key.clone()),
+            key: self.key.clone().or(read.key),
             value: read.value.filter(|value| !(self.tombstones && value.is_empty())),
             headers,
             timestamp_ms: read.timestamp_ms,

@@ -115,3 +115,32 @@ async fn an_import_attaches_a_queue_to_a_topic_only_when_told_to() {
     assert!(mqctl.ok("definitions export").await.contains("ledger"));
     broker.stop_and_drain().await;
 }
+
+#[tokio::test]
+async fn a_policy_that_can_delete_a_backlog_needs_consent() {
+    let mut broker = start().await.with_exchanges();
+    let mqctl = serve(&mut broker).await;
+    mqctl.says("queue declare orders").await;
+    mqctl.says(r#"queue declare events --arguments {"x-queue-type":"stream"}"#).await;
+    mqctl.says("produce orders a b c d e").await;
+    mqctl.says("produce events a b c").await;
+    let needs_consent = async |line: &str, count: u32| {
+        let said = mqctl.fails(2, line).await;
+        assert!(said.contains(&format!("up to {count}")) && said.contains("--yes"), "{said}");
+    };
+
+    let short = r#"policy set short ^orders {"max-length":1}"#;
+    needs_consent(short, 4).await;
+    needs_consent(r#"policy set brief ^events {"max-age":"1h"}"#, 3).await;
+    assert!(mqctl.says(&format!("{short} --dry-run")).await.contains("up to 4"));
+    assert_eq!(mqctl.json("policy list").await, json!([]));
+
+    // The lower limit applies only when the policy with the higher priority is gone.
+    mqctl.says(r#"policy set long ^orders {"max-length":100} --priority 1"#).await;
+    mqctl.says(short).await;
+    needs_consent("policy delete long", 4).await;
+    assert_eq!(mqctl.json("queue list orders").await[0]["ready_count"], 5);
+
+    assert!(mqctl.says("policy delete long --yes").await.contains("deleted the policy long"));
+    broker.stop_and_drain().await;
+}

@@ -169,3 +169,10 @@ async fn an_atomic_run_stores_nothing_if_one_record_is_bad() {
     }
     assert_eq!(mqctl.ok("consume t -o start:end").await, "");
 }
+
+#[tokio::test]
+async fn the_key_of_the_command_line_replaces_those_in_json() {
+    let (mqctl, _broker) = broker_after(&["topic create t"]).await;
+    mqctl.run_with_input("produce t -f json -k new", br#"{"key":"old","value":"a"}"#).await;
+    assert_eq!(mqctl.ok("consume t -o start:end -f %k=%v").await, "new=a");
+}

@@ -4,6 +4,7 @@ use super::host_or_default;
 use super::page::Page;
 use crate::call::Call;
 use crate::status::Answer;
+use futures::FutureExt;
 use mq_broker::amqp::{PolicyTarget, QueueType, stored};
 use mq_broker::api::Error;
 use mq_broker::image::{HostSettings, Policy};
@@ -95,9 +96,17 @@ pub(super) async fn set_policy(call: &Call, request: v1::SetPolicyRequest) -> An
         definition: parse_table("definition", &given.definition)?.to_bytes(),
         revision: 0,
     };
-    host.administration().set_policy(&given.name, policy.clone(), request.validate_only).await?;
+
+    // Only a valid policy can be matched against the queues.
+    host.administration().set_policy(&given.name, policy.clone(), true).await?;
+    let deletions = call.broker.deletions().of_policy(host.name(), &given.name, Some(&policy)).boxed().await;
+    let deletions = deletions?.confirm(request.allow_deletions || request.validate_only)?;
+
+    if !request.validate_only {
+        host.administration().set_policy(&given.name, policy.clone(), false).await?;
+    }
     let queue_count = count_followers(&Inspector::new(&call.broker), host.name(), &given.name, policy);
-    Ok(v1::SetPolicyResponse { queue_count })
+    Ok(v1::SetPolicyResponse { queue_count, deletions })
 }
 
 /// How many queues follow this policy once it is set.
@@ -121,6 +130,9 @@ pub(super) async fn delete_policy(
     host.catch_up().await?;
     host.check_exists().await?;
     let existed = Inspector::new(&call.broker).policies(host.name()).any(|(name, _)| name == request.name);
+    let deletions = call.broker.deletions().of_policy(host.name(), &request.name, None).boxed().await;
+    let deletions = deletions?.confirm(request.allow_deletions || request.validate_only)?;
+
     host.administration().delete_policy(&request.name, request.validate_only || !existed).await?;
-    Ok(v1::DeletePolicyResponse { existed })
+    Ok(v1::DeletePolicyResponse { existed, deletions })
 }

@@ -53,6 +53,10 @@ export function deleteHost(virtualHost: string): void {
   });
 }
 
+function deletionsWarning(deletions: string[]): VNode | undefined {
+  return deletions.length > 0 ? <Notice tone="warn">Warning: {deletions.join("; ")}.</Notice> : undefined;
+}
+
 function setPolicy(virtualHost: string, known?: Policy): void {
   propose({
     title: known ? `Change ${known.name}` : "New policy",
@@ -79,9 +83,16 @@ function setPolicy(virtualHost: string, known?: Policy): void {
       ]),
     run: async ({ priority, ...texts }, validateOnly) => {
       if (!/^-?\d+$/.test(priority)) throw new Error("The priority must be a whole number.");
-      return api.exchange.setPolicy({ policy: { ...texts, virtualHost, priority: BigInt(priority) }, validateOnly });
+      const policy = { ...texts, virtualHost, priority: BigInt(priority) };
+      // The dialog applies a change only after it has shown the dry run, with its deletions.
+      return api.exchange.setPolicy({ policy, validateOnly, allowDeletions: true });
     },
-    preview: ({ queueCount }) => <Notice tone="good">The policy would apply to {counted(queueCount, "queue")}.</Notice>,
+    preview: ({ queueCount, deletions }) => (
+      <>
+        <Notice tone="good">The policy would apply to {counted(queueCount, "queue")}.</Notice>
+        {deletionsWarning(deletions)}
+      </>
+    ),
     done: ({ queueCount }) => `Set the policy. It currently applies to ${counted(queueCount, "queue")}.`,
   });
 }
@@ -92,7 +103,8 @@ function deletePolicy({ virtualHost, name }: Policy): void {
     action: "Delete",
     text: "Its queues and exchanges fall back to the next matching policy, or to their own arguments if there is none.",
     command: () => mqctl("policy delete", name, hostFlag(virtualHost)),
-    run: (_, validateOnly) => api.exchange.deletePolicy({ virtualHost, name, validateOnly }),
+    run: (_, validateOnly) => api.exchange.deletePolicy({ virtualHost, name, validateOnly, allowDeletions: true }),
+    preview: ({ deletions }) => deletionsWarning(deletions),
     done: () => `Deleted the policy ${name}.`,
   });
 }
