@@ -206,6 +206,7 @@ fn options() -> Options {
         new_cluster_level: Level::FIRST,
         controller: mq_controller::Options::default(),
         retention_interval_ms: 60_000,
+        retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,
         segment_bytes_default: 1 << 29,
         queue_state_bytes_max: 256 << 20,
         clock_pause_ms: 3_600_000,

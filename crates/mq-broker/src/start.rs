@@ -4,6 +4,7 @@ use crate::broker::{Broker, Parts, Settings};
 use crate::clients::open_connections::OpenConnections;
 use crate::clients::rehashes::store_rehashed_passwords;
 use crate::coordination::coordinators::Coordinators;
+use crate::coordination::group_positions::answer_cleanups;
 use crate::coordination::producer_ids::ProducerIds;
 use crate::coordination::transactions::Transactions;
 use crate::diagnosis::survey::Surveyor;
@@ -92,12 +93,13 @@ async fn start(
             guessed_aborts: Default::default(),
         }),
         claims: Arc::new(Claims::new(node(), Arc::clone(&coordinators))),
-        coordinators,
         queues: Arc::new(Queues::new(
             node(),
+            Arc::clone(&coordinators),
             Arc::clone(&producer_ids),
             options.controller.partitions_per_cluster_max,
         )),
+        coordinators,
         producer_ids,
         surveyor: Arc::new(Surveyor::new(node())),
         history: Arc::new(History::open(node(), measured.clone(), &options.data_dir)),
@@ -150,5 +152,7 @@ fn start_tasks(options: &Options, parts: &Parts) {
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
     tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.claims).settle_overdue()));
+    let cleaning = answer_cleanups(Arc::clone(&parts.node), Arc::clone(&parts.coordinators));
+    tokio::spawn(stopping().run_until_cancelled_owned(cleaning));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));
 }

@@ -4,7 +4,7 @@
 //! has no queue until someone looks into the failure, and would be deleted after a week. So the built-in retention spares
 //! such a topic as long as it has no queue, which could tell what is settled.
 
-use mq_model::config::QueueConfig;
+use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::Image;
 use mq_types::QuorumId;
 use std::collections::BTreeSet;
@@ -28,8 +28,6 @@ impl DeadLetterTopics {
         }
         let Some((topic, _)) = image.partition(quorum) else { return false };
 
-        let has_chosen_retention =
-            [&topic.configs, &*topic.defaults].iter().any(|set| set.contains_key("retention.ms"));
-        self.0.contains(&topic.name) && topic.queues.is_empty() && !has_chosen_retention
+        self.0.contains(&topic.name) && topic.queues.is_empty() && !TopicConfig::of(topic).is_retention_set
     }
 }

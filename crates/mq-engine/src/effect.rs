@@ -11,7 +11,7 @@ use mq_model::queues::Summary;
 use mq_types::compaction::CompactionOrder;
 use mq_types::healing::HealOrder;
 use mq_types::persist::ReplicaWrite;
-use mq_types::{Entry, Index, QuorumId, ReplicaId};
+use mq_types::{Entry, Index, Offset, QuorumId, ReplicaId};
 use std::sync::Arc;
 
 /// The number of a write within its replica. Grows by 1 with each write.
@@ -96,6 +96,14 @@ pub enum Effect {
         quorum: QuorumId,
         /// One summary for each queue.
         summaries: Vec<Summary>,
+    },
+    /// Ask all coordinators how far groups have read this partition, then request [`api::Request::CleanUp`]. The shell may
+    /// give up, since the next pass of retention asks again.
+    AskGroups {
+        /// The partition.
+        quorum: QuorumId,
+        /// The offset below which all queues have settled all records.
+        settled_until: Offset,
     },
     /// Serve reads of the quorum by this view from now on. Precedes all replies that depend on the view.
     Publish {

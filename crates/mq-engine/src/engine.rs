@@ -420,6 +420,10 @@ impl Engine {
         if let api::Request::Archive { request, .. } = request {
             return replica.archive_request(id, request, turn);
         }
+        if let api::Request::CleanUp { settled_until, unread_from, .. } = request {
+            let outcome = replica.clean_up(settled_until, unread_from, turn);
+            return turn.reply(id, outcome);
+        }
         let status = replica.status();
         replica.machine_mut().request(id, request, &status, turn);
     }

@@ -41,6 +41,8 @@ pub struct Options {
     pub groups: mq_groups::Options,
     /// How often retention checks for records to delete, in ms.
     pub retention_interval_ms: u64,
+    /// How long records are kept, in ms, in topics without a `retention.ms` of their own or of the cluster.
+    pub retention_ms_default: i64,
     /// The size at which a segment is full, in bytes, for topics without a `segment.bytes` of their own.
     pub segment_bytes_default: u64,
     /// For how long nothing is deleted by age after the wall clock has jumped by more than a day, in ms.

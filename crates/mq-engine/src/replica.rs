@@ -78,11 +78,12 @@ use lag::Lag;
 use leadership::Succession;
 use membership::Reconciler;
 use mq_controller::Command;
+use mq_model::api;
 use mq_model::image::ReportedHealth;
 use mq_model::pressure::{StateBytes, StateKind};
 use mq_raft::{Leadership, Member, Role, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint};
-use mq_types::{BrokerId, Entry, Index, Message, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, Term};
 use refill::Refill;
 use sleep::Sleep;
 
@@ -539,7 +540,7 @@ impl Replica {
     }
 
     /// Applies retention. `wall_ms`: the time by which age is judged; `None` while the clock is not believed.
-    pub(crate) fn apply_retention(&mut self, wall_ms: Option<i64>) {
+    pub(crate) fn apply_retention(&mut self, wall_ms: Option<i64>, turn: &mut Turn) {
         if let Machine::Coordinator(coordinator) = &mut self.core.machine {
             return coordinator.apply_retention(wall_ms);
         }
@@ -555,7 +556,21 @@ impl Replica {
                 &self.core.segments,
                 &mut self.core.writes,
             );
+            partition.propose_cleanup(wall_ms, &status, &self.core.segments, turn);
         }
+    }
+
+    /// See [`api::Request::CleanUp`].
+    pub(crate) fn clean_up(
+        &mut self,
+        settled_until: Offset,
+        unread_from: Option<Offset>,
+        turn: &Turn,
+    ) -> api::Outcome {
+        let status = self.status();
+        let partition = self.core.machine.partition_mut().ok_or(api::Error::MISROUTED)?;
+        partition.check_serving(&status, turn)?;
+        Ok(partition.clean_up(settled_until, unread_from, &self.core.segments))
     }
 
     /// The estimated memory of this replica and its state.

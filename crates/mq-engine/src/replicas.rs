@@ -144,11 +144,11 @@ impl Engine {
     }
 
     fn topic_state(&self, topic: &Topic) -> TopicState {
-        let config = TopicConfig::of(topic);
+        let config = TopicConfig::of(topic).with_default_retention(self.options.retention_ms_default);
         let queue = |(name, info): (&String, &QueueInfo)| QueueOfTopic {
             id: info.id,
             name: name.clone(),
-            config: QueueConfig::of(&info.configs),
+            config: self.image.queue_config(topic, name),
             filter: info
                 .configs
                 .get(QueueConfig::FILTER)

@@ -191,7 +191,7 @@ impl Engine {
                 continue;
             }
             let replica = self.replicas.unpack(quorum).expect("it was listed just now");
-            replica.apply_retention(aging_ms);
+            replica.apply_retention(aging_ms, turn);
             replica.tend_archive(turn);
             replica.plan_compaction(wall_ms, turn);
             if !replica.is_idle() || replica.alarm().is_due(turn.running) {

@@ -8,6 +8,7 @@ pub(crate) mod draft;
 mod keys;
 mod membership;
 mod offsets;
+mod positions;
 mod queries;
 mod refusals;
 mod retention;
@@ -38,6 +39,7 @@ use mq_model::image::Image;
 use mq_model::shares::Warning;
 use mq_types::{Index, QuorumId, Term};
 use offsets::{commit_offsets, delete_offsets, delete_on_request, seek_offsets, undo_seek};
+use positions::lowest_positions;
 use queries::{describe_group, fetch_offsets, list_groups, list_history};
 use refusals::FULL_RETRY_MS;
 use retention::{apply_retention, restart_retention};
@@ -152,6 +154,7 @@ impl Leader {
                 Reply::Group(describe_group(draft, membership, &describe.group, true)?)
             }
             Request::List(list) => Reply::Groups(list_groups(draft, membership, &list)?),
+            Request::LowestPositions(asked) => Reply::Positions(lowest_positions(draft, &asked)),
             Request::RemoveMember(remove) => Reply::Group(remove_on_request(draft, membership, &remove)?),
             Request::Delete(delete) => Reply::Group(delete_on_request(draft, membership, &delete)?),
             Request::DeleteOffsets(delete) => delete_offsets(draft, membership, delete).map(Reply::Done)?,

@@ -46,6 +46,7 @@ pub(crate) fn check_request(request: &Request, options: &Options) -> Result<(), 
         | Request::History(_)
         | Request::Describe(_)
         | Request::List(_)
+        | Request::LowestPositions(_)
         | Request::Delete(_) => Ok(()),
     }
 }

@@ -15,10 +15,12 @@ pub use crate::store::groups::{
     Assignment, Changes, ClassicHeartbeat, ClassicLeave, Commit, CommittedOffset, Delete, DeleteOffsets,
     Describe, End, Ending, Endings, Enlist, FetchOffsets, GroupDescription, GroupKind, GroupPage, Heartbeat,
     HeartbeatReply, HeldCommits, HeldPartition, History, HoldCommits, Init, Join, Joined, JoinedMember,
-    Leave, List, Marker, MemberAssignment, MemberDescription, OffsetChange, Offsets, Owned, Participants,
-    PartitionLocks, PartitionOffset, PermittedTopics, Positions, Producer, Profile, Protocol, RemoveMember,
-    Roster, SavedGroup, SavedGroups, Seek, SelfAssigned, StageOffsets, Subscription, SyncAssignment, Synced,
-    TopicPartition, TransactionDescription, TransactionInfo, TransactionPage, TransactionPhase,
-    TransactionRequest, Undo,
+    Leave, List, LowestPositions, Marker, MemberAssignment, MemberDescription, OffsetChange, Offsets, Owned,
+    Participants, PartitionLocks, PartitionOffset, PermittedTopics, Positions, Producer, Profile, Protocol,
+    RemoveMember, Roster, SavedGroup, SavedGroups, Seek, SelfAssigned, StageOffsets, Subscription,
+    SyncAssignment, Synced, TopicPartition, TransactionDescription, TransactionInfo, TransactionPage,
+    TransactionPhase, TransactionRequest, Undo,
 };
-pub use request::{MEMBER_ID_BYTES_MAX, METADATA_BYTES_MAX, SELF_ASSIGNED_GROUPS, SUBSCRIBED_TOPICS_MAX};
+pub use request::{
+    GROUP_POSITIONS, MEMBER_ID_BYTES_MAX, METADATA_BYTES_MAX, SELF_ASSIGNED_GROUPS, SUBSCRIBED_TOPICS_MAX,
+};

@@ -31,6 +31,9 @@ pub const COPY_OF_HEADER: &str = "mq-copy-of";
 /// The header of such a copy that says when its original was appended: ms since the Unix epoch, in decimal digits.
 pub const APPENDED_AT_HEADER: &str = "mq-appended-at";
 
+/// [`mq_types::Batch::mark_as_copy`]. An older broker would show the copies to readers of the log.
+pub const HIDDEN_COPIES: Feature = Feature { name: "a copy that only queues read", level: Level::SIXTEENTH };
+
 /// [`Token::secret`]. An older broker would drop the secret from the acks that pass through it.
 pub const LOCK_SECRETS: Feature = Feature { name: "a lock that cannot be guessed", level: Level::SECOND };
 

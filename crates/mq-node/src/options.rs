@@ -51,6 +51,8 @@ pub struct Options {
     pub group_metrics_interval_ms: u64,
     /// How often retention is applied, in ms. Default 30 s.
     pub retention_interval_ms: u64,
+    /// The built-in `retention.ms`. Only tests change it.
+    pub retention_ms_default: i64,
     /// For how long nothing is deleted by age after the wall clock has jumped by more than a day, in ms. Default a day.
     pub clock_pause_ms: u64,
     /// The size at which a segment is full, in bytes, for topics that do not set their own. Default 1 GiB.
@@ -163,6 +165,7 @@ impl Options {
             groups: mq_groups::Options::default(),
             group_metrics_interval_ms: 10_000,
             retention_interval_ms: 30_000,
+            retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,
             clock_pause_ms: 24 * 60 * 60 * 1_000,
             segment_size_bytes_max: 1 << 30,
             preallocate_step_bytes: 16 << 20,

@@ -8,6 +8,7 @@ pub(crate) mod queue_requests;
 pub(crate) mod tails;
 pub(crate) mod traffic;
 pub(crate) mod views;
+pub(crate) mod waiting_cleanups;
 pub(crate) mod waiting_readers;
 
 use crate::memory::{Budget, MemoryPool};

@@ -406,6 +406,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         new_cluster_id: (!meta.cluster_created).then(|| meta.cluster_id.clone()),
         controller: options.controller,
         retention_interval_ms: options.retention_interval_ms,
+        retention_ms_default: options.retention_ms_default,
         segment_bytes_default: options.segment_size_bytes_max,
         clock_pause_ms: options.clock_pause_ms,
         clock: Some(clock),

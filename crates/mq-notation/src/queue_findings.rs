@@ -46,7 +46,7 @@ fn of_partition(topic: &str, of: &QueuePartition) -> impl Iterator<Item = Health
     let trimmed = (of.trimmed_count > 0).then(|| {
         let count = counted(of.trimmed_count, "record");
         let message = format!(
-            "the log has lost {count} that the queue had not settled; cleanup.policy=acked keeps them"
+            "the log has lost {count} that the queue had not settled, by a trim or by the topic's retention limits"
         );
         finding(Severity::Warning, FindingCode::TrimmedUnsettled, message, None)
     });

@@ -149,9 +149,15 @@ impl Leader {
         self.queues.values().any(|queue| !queue.consumers.all.is_empty())
     }
 
-    /// Notes below which offset the records of a queue should be appended again.
-    pub fn set_pinning(&mut self, queue: u64, below: Option<Offset>) {
-        self.queues.entry(queue).and_modify(|queue| queue.pinning_below = below);
+    /// Notes below which location the records of each queue should be appended again. Returns whether the shell must be told.
+    pub fn set_pinning(&mut self, below_by_queue: &BTreeMap<u64, Offset>) -> bool {
+        let mut has_news = false;
+        for (id, queue) in &mut self.queues {
+            let below = below_by_queue.get(id).copied();
+            has_news |= queue.pinning_below.is_some() || below.is_some();
+            queue.pinning_below = below;
+        }
+        has_news
     }
 
     /// How many more records the fullest queue takes, and its group; `None`: no queue refuses any.
@@ -289,6 +295,7 @@ impl Leader {
                 (_, None) => {
                     let from = opening_offset(listed, context);
                     changes.push((listed.id, Change::Open(from.0)));
+                    skip_older_copies(listed.id, from, context);
                     if context.image.has(TTL_HISTORY) {
                         let ttl_ms = listed.config.ttl_ms;
                         let first = TtlChange { ttl_ms, initial_ttl_ms: ttl_ms };
@@ -411,6 +418,16 @@ fn unlisted(queue: u64, topic: Listing<'_>, context: &TurnContext<'_>) -> Error 
         return Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
     }
     Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
+}
+
+/// Keeps a new queue from delivering the records before its start that were carried forward for other queues.
+fn skip_older_copies(queue: u64, from: Offset, context: &mut TurnContext<'_>) {
+    // A replica that has missed entries may be opening the very queue for which the copies were made.
+    if context.state.is_complete() {
+        for copies in context.state.copies_of_records_below(from) {
+            context.commands.add(queue, Change::Settle(()), copies);
+        }
+    }
 }
 
 /// The offset at which a queue without a backlog in this partition begins.

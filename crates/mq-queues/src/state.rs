@@ -383,6 +383,33 @@ impl QueueState {
         self.backlogs.values().map(|backlog| backlog.count_below(end)).max().unwrap_or(0)
     }
 
+    /// How many of a queue's unsettled records are read below this location. Counting ends soon after `enough_count`.
+    pub fn needed_count_below(&self, queue: u64, below: Offset, enough_count: u64) -> u64 {
+        let Some(backlog) = self.backlogs.get(&queue) else { return 0 };
+        let unsettled = |offsets| backlog.within(offsets).map(|(run, _)| run);
+        let originals = self.copies.gaps(&ALL).take_while(|run| run.start < below);
+        let originals = originals.map(|run| run.start..run.end.min(below));
+        let copied = self
+            .copies
+            .iter()
+            .map(|(run, distance)| run.start..run.end.min(Offset(below.0.saturating_sub(*distance))));
+
+        let mut count = 0;
+        for run in originals.chain(copied).flat_map(unsettled) {
+            count += run.end - run.start;
+            if count > enough_count {
+                break;
+            }
+        }
+        count
+    }
+
+    /// The locations of the newest copies whose originals lie below this offset.
+    pub(crate) fn copies_of_records_below(&self, below: Offset) -> impl Iterator<Item = Range<Offset>> {
+        let runs = self.copies.iter().take_while(move |(run, _)| run.start < below);
+        runs.map(move |(run, distance)| run.start + *distance..run.end.min(below) + *distance)
+    }
+
     /// Each queue, with the lowest offset that it still needs of the log.
     pub fn oldest_locations(&self) -> impl Iterator<Item = (u64, Offset)> {
         self.backlogs.iter().map(|(queue, backlog)| (*queue, self.oldest_location(backlog)))

@@ -95,7 +95,7 @@ fn check(
 ) -> Answer<Outgoing> {
     let system = message.system_properties.take().unwrap_or_default();
     if let Some(due) = system.delivery_timestamp
-        && let Some(retention_ms) = TopicConfig::of(topic).retention_ms
+        && let Some(retention_ms) = TopicConfig::of(topic).unsettled_retention_ms()
         && message::to_ms(due) - wall_ms() >= retention_ms
     {
         let problem = format!(

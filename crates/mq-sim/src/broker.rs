@@ -264,6 +264,7 @@ impl Broker {
                 ..mq_controller::Options::default()
             },
             retention_interval_ms: self.config.retention_interval_ms,
+            retention_ms_default: self.config.retention_ms_default(),
             segment_bytes_default: self.disk.segment_bytes(),
             clock_pause_ms: CLOCK_PAUSE_MS,
             clock: self.clock_note,

@@ -69,6 +69,15 @@ pub(crate) enum ClientRequest {
         /// The offset and the location of each record.
         records: Vec<(u64, u64)>,
     },
+    /// Delete the settled records that all groups have read.
+    CleanUp {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// As the leader has asked.
+        settled_until: Offset,
+        /// The lowest position of any group.
+        unread_from: Option<Offset>,
+    },
     /// Change the cluster metadata.
     Controller(Box<controller::Request>),
 }

@@ -63,22 +63,18 @@ impl Broker {
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Mark { quorum, marker } => {
-                self.request_engine(
-                    quorum,
-                    Request::Mark { quorum, marker },
-                    (call, ReplyTo::Client),
-                    context,
-                );
+                let request = Request::Mark { quorum, marker };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Queue { quorum, request } => {
-                self.request_engine(
-                    quorum,
-                    Request::Queue { quorum, request },
-                    (call, ReplyTo::Client),
-                    context,
-                );
+                let request = Request::Queue { quorum, request };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Copy { quorum, records } => self.copy(call, quorum, &records, context),
+            ClientRequest::CleanUp { quorum, settled_until, unread_from } => {
+                let request = Request::CleanUp { quorum, settled_until, unread_from };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
+            }
             ClientRequest::Controller(request) => {
                 let request = Request::Controller(*request);
                 self.request_engine(QuorumId::CONTROLLER, request, (call, ReplyTo::Client), context);

@@ -10,6 +10,8 @@ use crate::run_stats::RunStats;
 use crate::transcript::Transcript;
 use mq_engine::{PeerMessage, Recipient};
 use mq_model::image::Image;
+use mq_types::{Offset, QuorumId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A message that leaves a broker.
@@ -34,6 +36,8 @@ pub(crate) struct SimContext {
     pub(crate) newest_image: Arc<Image>,
     /// When an engine last began a turn without knowing that groups may mix their protocols, in microseconds.
     pub(crate) last_unmixed_turn_us: u64,
+    /// For each partition whose cleanup waits for the offsets of groups, the offset below which its records are settled.
+    pub(crate) waiting_cleanups: BTreeMap<QuorumId, Offset>,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.
     pub(crate) outgoing: Vec<Outgoing>,
@@ -42,6 +46,11 @@ pub(crate) struct SimContext {
 impl SimContext {
     pub(crate) fn archive(&mut self) -> &mut ArchiveWorld {
         self.archive.as_mut().expect("this run has an archive")
+    }
+
+    /// Leaves a cleanup for the client that asks the coordinators.
+    pub(crate) fn await_groups(&mut self, quorum: QuorumId, settled_until: Offset) {
+        self.waiting_cleanups.insert(quorum, settled_until);
     }
 
     /// The virtual time, in microseconds.

@@ -28,6 +28,8 @@ pub(crate) struct JobOptions {
     pub(crate) bound_ahead_count: u64,
     /// Whether the topic has `cleanup.policy=acked`, unless it is compacted.
     pub(crate) deletes_acked: bool,
+    /// The built-in `retention.ms` if the topic has `cleanup.policy=delete`. Many jobs outlast it.
+    pub(crate) short_retention_ms: i64,
     /// Whether the operator purges the queues and deletes records. That excuses the loss of all older jobs.
     pub(crate) has_purges: bool,
     /// One in so many attempts fails.
@@ -101,6 +103,7 @@ impl JobOptions {
             queues: [true, false].map(queue),
             bound_ahead_count: random.scaled(1..=31),
             deletes_acked: !random.one_in(4),
+            short_retention_ms: random.scaled(500..=5_000).cast_signed(),
             has_purges: random.one_in(3),
             fails_one_in: random.scaled(4..=40),
             slow_scans_one_in: random.scaled(2..=20),

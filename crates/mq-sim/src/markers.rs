@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 149] = [
+pub const ALL: [&str; 150] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -127,6 +127,7 @@ pub const ALL: [&str; 149] = [
     "archive: the collector deleted an object",
     "archive: the store kept a part of an object",
     "bits flipped in all replicas of a quorum",
+    "cleanup waited for a group",
     "decisions: a filter settled a record",
     "decisions: a half message was copied",
     "decisions: a scheduled record was taken back",

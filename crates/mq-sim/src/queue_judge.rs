@@ -2,7 +2,7 @@
 //!
 //! | rule | |
 //! |---|---|
-//! | Q1 | A job leaves its queue only by an ack, a death or an operator. |
+//! | Q1 | A job leaves its queue only by an ack, a death or an operator, however short the built-in retention is. |
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
 //! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered, or without its secret. |
 //! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. An accept that waits for its commit has ended nothing. |
@@ -27,6 +27,7 @@
 //! | Q23 | A session that is resumed in time keeps the jobs that it names, also at a new leader and against its stale streams. |
 //! | Q24 | A lock ends at once if an operator releases it, or a resumed session does not name it. |
 //! | Q25 | No job is isolated before its last attempt, or gets more than five further attempts. |
+//! | Q26 | Cleanup deletes no record that a group has yet to read. `clients/jobs/cleanup` judges this rule. |
 //!
 //! While injected memory pressure limits a leader's locks or fills its backlogs, Q10, Q16 and Q21 do not expect credit to get
 //! jobs. Full backlogs also give no priorities, so Q12 does not expect the order of the jobs that were there meanwhile.

@@ -13,6 +13,8 @@ use crate::random::Random;
 use crate::time::ClockJumps;
 use crate::upgrade::{self, DECISIONS_LEVEL, Raise};
 use mq_log::ScrubOptions;
+use mq_model::config::TopicConfig;
+use mq_model::groups::GROUP_POSITIONS;
 use std::collections::BTreeMap;
 
 /// The mean time between two flips in [`Scenario::Corruption`], in microseconds.
@@ -327,6 +329,45 @@ impl RunConfig {
             compaction.lag_ms_min = 0;
         }
         self
+    }
+
+    /// The built-in `retention.ms` of the brokers. The judges of backups and of compaction expect no deletion by age.
+    pub(crate) fn retention_ms_default(&self) -> i64 {
+        match self.jobs {
+            Some(jobs) if !jobs.deletes_acked && self.archive.is_none() && self.compaction.is_none() => {
+                jobs.short_retention_ms
+            }
+            _ => TopicConfig::RETENTION_MS_DEFAULT,
+        }
+    }
+
+    /// Whether jobs outlast the built-in retention.
+    pub(crate) fn has_short_retention(&self) -> bool {
+        self.retention_ms_default() < TopicConfig::RETENTION_MS_DEFAULT
+    }
+
+    /// Whether a slow group reads the topic of the jobs, whose cleanup must wait for it. The judge of backups knows only the
+    /// groups of the history, and a wrong clock may end the wait.
+    pub(crate) fn has_group_on_jobs(&self) -> bool {
+        self.jobs.is_some_and(|jobs| jobs.deletes_acked)
+            && self.groups.members > 0
+            && self.level >= GROUP_POSITIONS.level
+            && self.archive.is_none()
+            && self.compaction.is_none()
+            && !self.has_wrong_clocks()
+    }
+
+    /// The configs of a topic without queues, which a short built-in retention must not reach.
+    pub(crate) fn plain_topic_configs(&self) -> BTreeMap<String, String> {
+        if self.has_short_retention() {
+            return [("retention.ms".to_owned(), TopicConfig::RETENTION_MS_DEFAULT.to_string())].into();
+        }
+        BTreeMap::new()
+    }
+
+    /// The configs of a topic without queues that is compacted if the run has compaction.
+    pub(crate) fn topic_configs(&self) -> BTreeMap<String, String> {
+        self.compaction.map_or_else(|| self.plain_topic_configs(), |options| options.topic_configs())
     }
 
     /// Whether bits flip in this run, and its cluster starts at a level at which replicas heal.

@@ -55,6 +55,7 @@ impl World {
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
             last_unmixed_turn_us: 0,
+            waiting_cleanups: Default::default(),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
         };

@@ -34,6 +34,9 @@ macro_rules! codes {
 }
 
 codes! {
+    /// A queue has had a backlog for a day, or a backlog of 1 GiB for an hour, and has no consumer. Its records are kept
+    /// indefinitely, and use disk space. Start a consumer, or purge or delete the queue.
+    AbandonedBacklog = "ABANDONED_BACKLOG";
     /// A copy of the cluster uses the same archive, or the cluster was rolled back to an earlier state. Nothing is deleted
     /// from the object store until you run `mqctl store claim`.
     ArchiveContested = "ARCHIVE_CONTESTED";
@@ -260,7 +263,8 @@ codes! {
     /// The outcome of a transaction was lost in a repair or a recovery, so it was aborted in this partition. It may be
     /// committed in other partitions, so check what its producer wrote. The finding clears after one day.
     TransactionPerhapsSplit = "TRANSACTION_PERHAPS_SPLIT";
-    /// Records were deleted from the log before the queue had settled them. `cleanup.policy=acked` keeps such records.
+    /// Records were deleted from the log before the queue had settled them: by a trim, or by a `retention.ms` or
+    /// `retention.bytes` that is set on the topic or as the cluster's default.
     TrimmedUnsettled = "TRIMMED_UNSETTLED";
     /// A partition has a replication factor of 2. A majority needs both replicas, so the partition is unavailable while
     /// either broker is down. Add a third replica with `mqctl partition move`.

@@ -11,6 +11,7 @@ mod resume_tokens;
 mod scene;
 mod sockets;
 
+use mq_tests::secured::{mqctl, stdout};
 use mq_wait::{require, within};
 use reader::{Api, End};
 use resume_tokens::FirstPage;
@@ -55,6 +56,25 @@ async fn a_trim_is_reported_unless_the_protocol_resumes_at_the_log_start() {
         let logged_count = cluster.log(0).matches("has missed offsets").count();
         require(logged_count == skips_count, format!("{logged_count} of {skips_count} skips are logged"))
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_reader_sees_a_record_that_is_carried_forward_for_a_queue() {
+    let mut scene = Scene::start(1).await;
+    let mut readers = scene.readers().await;
+    scene.run(&format!("topic alter {TOPIC} --set segment.bytes=65536"));
+    for _ in 0..6 {
+        scene.deliver(&mut readers, &values(&"x".repeat(70_000), 1)).await;
+    }
+
+    // Only the record at offset 0 stays unsettled.
+    let settled = String::from_iter((1..8).map(|offset| format!(" --offset {offset}")));
+    scene.run(&format!("queue cancel {TOPIC} amqp{settled}"));
+    scene.run(&format!("topic alter {TOPIC} --set cleanup.policy=acked"));
+    let peek = format!("{} queue peek {TOPIC} amqp -o json", scene.cluster.local_option(0));
+    scene.cluster.wait_for(|_| require(stdout(&mqctl(&peek)).contains("mq-copy-of"), "there is no copy"));
+
+    scene.deliver(&mut readers, &values("after", 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,6 +42,7 @@ impl Scene {
         cluster.set("MQ__BROKER__SHARDS", "1");
         cluster.set("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB");
         cluster.set("MQ__LOG__SYNCFS", "false");
+        cluster.set("MQ__RETENTION__INTERVAL", "1s");
         cluster.set("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", "true"); // for SASL/PLAIN
         cluster.listen(&[Port::Kafka, Port::Amqp, Port::ZeroMq]);
         let rocketmq = free_address();

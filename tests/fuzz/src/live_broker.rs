@@ -126,6 +126,7 @@ fn options() -> Options {
         new_cluster_level: mq_types::Levels::SUPPORTED.newest,
         controller: mq_controller::Options::default(),
         retention_interval_ms: 1_000,
+        retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,
         segment_bytes_default: 2_000,
         clock_pause_ms: 3_600_000,
         clock: None,

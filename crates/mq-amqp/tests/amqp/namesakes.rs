@@ -1,10 +1,14 @@
 //! A queue and the topic of its name, where other protocols use that too.
 
-use crate::client::{Client, declare};
+use crate::client::{Client, consume, declare};
 use crate::running::{AmqpPort, start};
 use crate::user_ids::{create_topic, produce};
 use mq_amqp_wire::Method;
+use mq_broker::QueueDefaults;
 use mq_broker::config::TopicConfig;
+use mq_broker::groups::{Commit, PartitionOffset, Request, TopicPartition};
+use mq_testkit::{eventually, require};
+use mq_types::PartitionId;
 use mq_types::batch::NewRecord;
 
 async fn delete(client: &mut Client, queue: &str) {
@@ -50,4 +54,54 @@ async fn a_topic_ends_with_its_queue_unless_another_port_has_written_to_it() {
     client.ok(&declare("shared", false, &[])).await;
     assert_eq!(client.count("shared").await, 0);
     assert!(!TopicConfig::of(&local.topic("shared").unwrap()).deletes_acked);
+}
+
+#[tokio::test]
+async fn a_topic_outlives_its_queue_if_another_queue_or_a_group_reads_it() {
+    for ending in ["queue.delete", "the API", "expiry", "the last consumer"] {
+        let running = start().await;
+        let (mut client, local) = (running.connect().await, running.local());
+        let names = ["own", "queued", "grouped"];
+        for name in names {
+            let mut declaration = declare(name, false, &[]);
+            if let Method::QueueDeclare { auto_delete, .. } = &mut declaration {
+                *auto_delete = ending == "the last consumer";
+            }
+            client.ok(&declaration).await;
+        }
+        local.queues().open("queued", "audit", QueueDefaults::Native).await.unwrap();
+        let partition = TopicPartition::new(local.topic("grouped").unwrap().id, PartitionId(0));
+        let offsets = vec![PartitionOffset { partition, ..PartitionOffset::default() }];
+        let commit = Request::Commit(Commit { group: "analytics".into(), offsets, ..Commit::default() });
+        eventually(async || local.groups().call(commit.clone()).await.map_err(|error| error.to_string()))
+            .await;
+
+        for name in names {
+            if ending != "the last consumer" {
+                client.publish(name, "message");
+                assert_eq!(client.count(name).await, 1);
+            }
+        }
+        for name in names {
+            match ending {
+                "queue.delete" => delete(&mut client, name).await,
+                "the API" => {
+                    local.queues().delete(&local.queues().find(name, "amqp").unwrap()).await.unwrap();
+                }
+                "expiry" => {
+                    let set = [("idle.max.ms".to_owned(), "100".to_owned())].into();
+                    // The queue may be gone before the call returns.
+                    let _ = local.queues().configure(name, "amqp", set, Vec::new()).await;
+                }
+                _ => {
+                    client.ok(&consume(name, true, &[])).await;
+                    client.ok(&Method::BasicCancel { consumer_tag: "tag".to_owned(), no_wait: false }).await;
+                }
+            }
+            eventually(async || require(local.queues().find(name, "amqp").is_err(), "the queue is there"))
+                .await;
+            assert_eq!(local.topic(name).is_ok(), name != "own", "{name} after {ending}");
+        }
+        assert!(local.queues().find("queued", "audit").is_ok(), "after {ending}");
+    }
 }

@@ -46,6 +46,7 @@ pub(crate) fn group_change(image: &Image, request: &Request) -> Option<String> {
         | Request::FetchOffsets(_)
         | Request::History(_)
         | Request::Describe(_)
+        | Request::LowestPositions(_)
         | Request::List(_) => return None,
     })
 }

@@ -141,8 +141,7 @@ fn queue(topic: &Topic, group: &str) -> String {
 fn deletion(image: &Image, group: &str, id: u64) -> String {
     let topic = image.topics.values().find(|topic| topic.queues.get(group).is_some_and(|it| it.id == id));
     let Some(topic) = topic else { return format!("delete queue {} with id {id}", quoted(group)) };
-    let purges = group == DeclaredQueue::GROUP
-        && image.declared_queue(topic).is_some_and(DeclaredQueue::ends_with_topic);
+    let purges = group == DeclaredQueue::GROUP && image.ends_with_amqp_queue(topic);
     format!("delete {}{}", queue(topic, group), if purges { ", and purge the topic" } else { "" })
 }
 

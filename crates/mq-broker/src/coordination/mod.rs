@@ -4,6 +4,7 @@
 pub(crate) mod classic_members;
 pub(crate) mod coordinators;
 pub(crate) mod group_lag;
+pub(crate) mod group_positions;
 pub(crate) mod orphans;
 pub(crate) mod producer_ids;
 pub(crate) mod transactions;

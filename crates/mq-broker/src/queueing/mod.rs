@@ -29,9 +29,10 @@ pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription, WorkerOptions};
 
-use crate::amqp::AttachedExchanges;
+use crate::amqp::{AttachedExchanges, ending_topics, keep_topics_of_groups};
 use crate::api::Error;
 use crate::audit::{audit_metadata_change, audited};
+use crate::coordination::coordinators::Coordinators;
 use crate::coordination::producer_ids::ProducerIds;
 use crate::metadata::change_metadata;
 use futures::FutureExt;
@@ -47,6 +48,7 @@ use tokio::sync::watch;
 /// Calls the leaders of queues, and appends the records that the broker joins into batches.
 pub(crate) struct Queues {
     pub(crate) node: Arc<Node>,
+    coordinators: Arc<Coordinators>,
     producer_ids: Arc<ProducerIds>,
     pub(crate) exchanges: AttachedExchanges,
     pub(crate) publisher: Publisher,
@@ -61,11 +63,17 @@ pub(crate) struct Queues {
 }
 
 impl Queues {
-    pub(crate) fn new(node: Arc<Node>, producer_ids: Arc<ProducerIds>, partitions_max: u32) -> Queues {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        coordinators: Arc<Coordinators>,
+        producer_ids: Arc<ProducerIds>,
+        partitions_max: u32,
+    ) -> Queues {
         Queues {
             publisher: Publisher::new(node.limits.memory),
             held_locks: subscription::HeldLocks::new(node.limits.memory),
             node,
+            coordinators,
             producer_ids,
             exchanges: Default::default(),
             discards: Default::default(),
@@ -95,6 +103,11 @@ impl Queues {
         name: &str,
         action: QueueAction,
     ) -> Result<(), Error> {
+        let ending = ending_topics(&self.node.images.current(), host, name, &action);
+        if !ending.is_empty() {
+            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, ending)).await?;
+        }
+
         let adds_to_host = matches!(
             action,
             QueueAction::Declare(_)
@@ -123,9 +136,14 @@ impl Queues {
             let topic = image.topics.get(&queue.topic.id);
             queue.group == DeclaredQueue::GROUP && topic.is_some_and(|it| image.keeps_abandoned_backlog(it))
         };
+        let has_backlog = is_kept(&self.node.images.current()) && self.may_have_backlog(caller, queue).await;
+        if has_backlog {
+            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, vec![Arc::clone(&queue.topic)]))
+                .await?;
+        }
+
         // This broker may not know yet that another protocol has written to the topic, which must then stay.
-        let goes_to_trash = is_kept(&self.node.images.current())
-            && self.may_have_backlog(caller, queue).await
+        let goes_to_trash = has_backlog
             && is_kept(&*self.node.router.confirmed_image(caller).await?)
             && self.has_room_in_trash(queue);
         if !goes_to_trash {

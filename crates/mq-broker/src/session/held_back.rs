@@ -95,7 +95,7 @@ impl DiagnosisCalls<'_> {
         let gap =
             in_time(self.client.node().fetch(&caller, &lag.partition, next.as_i64(), GAP_BYTES_MAX)).await;
         gap.is_some_and(|gap| {
-            let has_records = gap.batches.iter().any(|batch| !batch.attributes().is_control());
+            let has_records = gap.batches.iter().any(|batch| batch.attributes().is_for_readers());
             gap.next_offset >= bounds.last_stable && !has_records
         })
     }

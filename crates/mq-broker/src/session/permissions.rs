@@ -161,6 +161,9 @@ impl<'a> Permissions<'a> {
             }
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
             Asked::List(_) => self.authority().admit(self.session),
+            Asked::LowestPositions(_) => {
+                Err(Error::Internal { what: "only brokers ask for the lowest positions" })
+            }
             Asked::Transaction(_) => Err(Error::Internal { what: "transactions have a separate API" }),
         }
     }
@@ -277,7 +280,7 @@ impl<'a> Permissions<'a> {
             // The members of a classic group need each other's bytes as they are.
             Done(()) | Joined(_) | Synced(_) | Pending(()) | Roster(_) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) | Held(_) | Released(_)
-            | Saved(_) | Key(_) | Keys(_) => {}
+            | Saved(_) | Key(_) | Keys(_) | Positions(_) => {}
         }
         self.authority().admit(self.session)
     }

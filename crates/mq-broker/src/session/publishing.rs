@@ -8,7 +8,7 @@ use mq_auth::Meter;
 use mq_model::access::Operation::Write;
 use mq_model::controller::Request;
 use mq_model::image::Topic;
-use mq_model::queues::{Operation, RECALLS, Recall};
+use mq_model::queues::{Operation, Peek, Peeked, RECALLS, Recall, Selection};
 use mq_node::forward::calls;
 use mq_node::{ResolvedPartition, jittered, record_bytes};
 use mq_queues::RecordInfo;
@@ -176,9 +176,10 @@ impl PublishCalls<'_> {
         client.require_topic(Write, &from.topic.name)?;
         client.count_if_error(node.images.current().require(RECALLS))?;
         let bounds = client.bounds(from).await?;
-        let record = match (bounds.log_start..bounds.high_watermark).contains(&offset) {
+        let location = if offset < bounds.log_start { self.carried_to(from, offset).await? } else { offset };
+        let record = match (bounds.log_start..bounds.high_watermark).contains(&location) {
             true => client
-                .count_if_error(node.record_reader(&client.caller, from.clone()).read(offset.0, 1).await)?,
+                .count_if_error(node.record_reader(&client.caller, from.clone()).read(location.0, 1).await)?,
             false => None,
         };
         let due_ms = record.filter(is_meant).and_then(|record| RecordInfo::of(&record, 0).due_ms);
@@ -188,5 +189,18 @@ impl PublishCalls<'_> {
             .call_leader(calls::Queue { partition: from.clone(), request: Operation::Recall(recall).on(0) })
             .await
             .map(drop)
+    }
+
+    /// Where a record below the log start is read, if a queue still has it; otherwise its own offset.
+    async fn carried_to(self, from: &ResolvedPartition, offset: Offset) -> Result<Offset, Error> {
+        for queue in from.topic.queues.values() {
+            let peek = Peek { from: offset.0, items_max: 1, selection: Selection::All.into() };
+            let call = calls::Queue { partition: from.clone(), request: Operation::Peek(peek).on(queue.id) };
+            let peeked = Peeked::try_from(self.client.call_leader(call).await?)?;
+            if let Some(item) = peeked.items.first().filter(|item| item.offset == offset.0) {
+                return Ok(Offset(item.location));
+            }
+        }
+        Ok(offset)
     }
 }

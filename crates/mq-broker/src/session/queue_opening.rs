@@ -126,7 +126,13 @@ impl QueueCalls<'_> {
         match kind {
             QueueDefaults::Native => vec![],
             QueueDefaults::ShareGroup => {
-                vec![("start", "latest"), ("backoff.ms", "0"), ("dead.letters", "discard")]
+                let mut defaults =
+                    vec![("start", "latest"), ("backoff.ms", "0"), ("dead.letters", "discard")];
+                // Kafka's retention does not wait for share groups.
+                if self.client.node().images.current().has(QueueConfig::RETENTION_CHOICE) {
+                    defaults.push((QueueConfig::KEEP_UNSETTLED, "false"));
+                }
+                defaults
             }
             QueueDefaults::ZeroMq => vec![("attempts.max", "-1"), ("backoff.ms", "0")],
             QueueDefaults::RocketMq => {

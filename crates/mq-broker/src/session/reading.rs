@@ -13,7 +13,8 @@ use std::time::Duration;
 
 impl BrokerSession {
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
-    /// empty. The markers of transactions are among the batches. All of them count against the client's quota.
+    /// empty. The markers of transactions are among the batches, but not the copies that were made for queues. All batches
+    /// count against the client's quota.
     ///
     /// # Errors
     /// The offset is out of range, the partition has no leader, or the stored log is corrupt there.
@@ -24,8 +25,9 @@ impl BrokerSession {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         self.require_topic(Read, &partition.topic.name)?;
-        let fetched =
+        let mut fetched =
             self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)?;
+        fetched.batches.retain(|batch| !batch.attributes().is_copy());
         self.charge(Meter::BytesOut, ReadCharge::of(&fetched).size_bytes);
         Ok(fetched)
     }

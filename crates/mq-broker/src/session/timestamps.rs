@@ -108,7 +108,7 @@ impl BrokerSession {
     ) -> Result<(Vec<Batch>, Range<Offset>), Error> {
         self.wait_for_quota(Meter::BytesOut).await;
         let (caller, start) = (self.reading(Isolation::Uncommitted).caller, left.start);
-        let fetched = match self.node().fetch(&caller, partition, start.0 as i64, READ_BYTES).await {
+        let mut fetched = match self.node().fetch(&caller, partition, start.0 as i64, READ_BYTES).await {
             Ok(fetched) if fetched.next_offset > start => fetched,
             Ok(_) => return Err(NO_LEADER), // a new leader that has yet to learn what is committed
             Err(error) => {
@@ -118,6 +118,7 @@ impl BrokerSession {
                 return if log_start > start { Ok((Vec::new(), start..start)) } else { Err(error) };
             }
         };
+        fetched.batches.retain(|batch| !batch.attributes().is_copy());
         let size_bytes = fetched.batches.iter().map(Batch::len_bytes).sum();
         self.charge(Meter::BytesOut, size_bytes);
         left.start = fetched.next_offset.min(left.end);

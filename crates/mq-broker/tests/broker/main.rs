@@ -23,6 +23,7 @@ mod queues;
 mod read;
 mod rebalance;
 mod resumed_searches;
+mod retention;
 mod running;
 mod safe_recovery;
 mod shards;

@@ -17,14 +17,14 @@ use mq_types::partitioner::murmur2;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-async fn queue(broker: &Broker, topic: &str, configs: &[(&str, &str)]) -> QueuePartition {
+pub(crate) async fn queue(broker: &Broker, topic: &str, configs: &[(&str, &str)]) -> QueuePartition {
     let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let queue = client(broker).queues().configure(topic, "workers", set, Vec::new()).await;
     queue.and_then(|queue| queue.partition(0)).expect("the queue is created")
 }
 
 /// Locks this many records, and returns their tokens and values.
-async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Token, String)> {
+pub(crate) async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Token, String)> {
     let (session, mut all) = (client(broker), Vec::new());
     while all.len() < count {
         let credit = Credit { records: (count - all.len()) as u64, bytes: u64::MAX };
@@ -43,7 +43,7 @@ async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Toke
     all
 }
 
-async fn ack(broker: &Broker, of: &QueuePartition, verdict: Verdict, pulled: &[(Token, String)]) {
+pub(crate) async fn ack(broker: &Broker, of: &QueuePartition, verdict: Verdict, pulled: &[(Token, String)]) {
     let ack = Ack::new(verdict, pulled.iter().map(|(token, _)| *token).collect());
     assert_eq!(client(broker).queues().acknowledge(of, vec![ack]).await, Ok(Vec::new()));
 }

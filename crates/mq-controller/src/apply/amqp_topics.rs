@@ -1,7 +1,7 @@
 //! An AMQP queue and its topic, where other protocols use that too.
 //!
-//! A topic ends with its queue only if it was made for the queue, and nobody else has written to it. A later queue on a topic
-//! that stays begins at its end, so no message comes again.
+//! A topic ends with its queue only if it was made for the queue, nobody else has written to it, and no other queue or group
+//! reads it. A later queue on a topic that stays begins at its end, so no message comes again.
 
 use mq_model::config::TopicConfig;
 use mq_model::controller::Declare;

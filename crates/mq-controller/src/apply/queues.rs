@@ -159,7 +159,7 @@ fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection
 }
 
 fn delete_declared_queue(image: &mut Image, queue: &DeclaredQueue) -> Result<(), Rejection> {
-    if queue.ends_with_topic() {
+    if image.topics.get(&queue.topic()).is_some_and(|topic| image.ends_with_amqp_queue(topic)) {
         purge_topic(image, queue.topic(), None)?;
     } else {
         release_topic(image, queue.topic(), queue.has_adopted_topic);

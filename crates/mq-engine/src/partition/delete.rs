@@ -2,7 +2,9 @@
 //! here too: their reply tells where the partition begins and ends.
 
 use super::archive::Eviction;
-use super::{Control, Partition, TopicState, retention};
+use super::cleanup::Cleanup;
+use super::{Control, Partition, retention};
+use crate::Effect;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::state_machine::Context;
@@ -40,7 +42,7 @@ impl Partition {
     }
 
     /// Refuses a request that only a serving leader of a live topic can take.
-    pub(super) fn check_serving(&self, status: &ReplicaStatus, turn: &Turn) -> Result<(), Error> {
+    pub(crate) fn check_serving(&self, status: &ReplicaStatus, turn: &Turn) -> Result<(), Error> {
         if turn.admission.stopping && status.serving {
             return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
         }
@@ -106,7 +108,7 @@ impl Partition {
         }
     }
 
-    /// Applies the topic's retention: seals an old active segment and, as leader, proposes a new log start.
+    /// Does every replica's part of retention: seals an old active segment, and deletes segments below the log start.
     ///
     /// `wall_ms`: the time by which age is judged; `None` while the clock is not believed. `is_at_rest`: all entries of
     /// the log are applied, and all writes are durable.
@@ -119,7 +121,7 @@ impl Partition {
         writes: &mut Writes,
     ) {
         let Some(topic) = self.maintained_topic() else { return };
-        let TopicState { config, keeps_all_until_ms, restored_end, is_closed, .. } = *topic;
+        let config = topic.config;
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
@@ -137,25 +139,59 @@ impl Partition {
         if !writes.is_rolling() && wall_ms.is_some_and(is_old) {
             writes.next_write().roll = true;
         }
-        // A standby takes its log start from the primary.
-        if !status.serving || is_closed {
+    }
+
+    /// As leader, proposes a new log start, and notes which unsettled records should be carried forward.
+    pub(crate) fn propose_cleanup(
+        &mut self,
+        wall_ms: Option<i64>,
+        status: &ReplicaStatus,
+        segments: &Segments,
+        turn: &mut Turn,
+    ) {
+        if !status.serving {
             return;
         }
-        let (start, end) = (self.log_start, self.high_watermark);
-        let (whole, judged_at_ms) = (
-            self.archive.both_tiers(&self.local_log(), segments),
-            wall_ms.filter(|now| Some(*now) > keeps_all_until_ms),
-        );
-        let new_start = retention::new_log_start(&whole, start, end, &config, judged_at_ms);
-        // A restored copy that takes no new records is there to be looked at, with those that were settled.
-        let is_restored_copy = judged_at_ms.is_none() && keeps_all_until_ms.is_some() && end <= restored_end;
-        let acked = self.topic.as_deref().filter(|_| config.deletes_acked && !is_restored_copy);
-        let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, &whole, end));
-        if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
-            self.controls.push((None, Control::SetLogStart { offset }));
+        let Some(plan) = self.judge_log(segments, |cleanup| cleanup.plan(wall_ms, &turn.image)) else {
+            return;
+        };
+
+        self.queues.set_pinning(&plan.pinning);
+        self.propose_log_start(plan.log_start);
+        if let Some(settled_until) = plan.awaiting_groups_until {
+            turn.push_last(Effect::AskGroups { quorum: status.quorum, settled_until });
         }
         if wall_ms.is_some_and(|now| retention::needs_present_time(segments, now)) {
             self.note_time(status);
+        }
+    }
+
+    /// Deletes the records that were settled before the coordinators were asked, as far as all groups have read them.
+    pub(crate) fn clean_up(
+        &mut self,
+        settled_until: Offset,
+        unread_from: Option<Offset>,
+        segments: &Segments,
+    ) -> Reply {
+        let judge = |cleanup: Cleanup<'_>| cleanup.log_start_for_groups(settled_until, unread_from);
+        if let Some(offset) = self.judge_log(segments, judge) {
+            self.propose_log_start(offset);
+        }
+        Reply::Deleted { log_start: self.log_start }
+    }
+
+    /// `None`: the topic is in the trash, or is a standby's, which takes its log start from the primary.
+    fn judge_log<T>(&self, segments: &Segments, judge: impl FnOnce(Cleanup<'_>) -> T) -> Option<T> {
+        let topic = self.maintained_topic().filter(|topic| !topic.is_closed)?;
+        let segments = &self.archive.both_tiers(&self.local_log(), segments);
+        let needs = self.queues.needs(topic, segments);
+        Some(judge(Cleanup { topic, segments, offsets: self.log_start..self.high_watermark, needs }))
+    }
+
+    fn propose_log_start(&mut self, offset: Offset) {
+        assert!(offset <= self.high_watermark, "retention deletes only committed records");
+        if offset > self.log_start {
+            self.controls.push((None, Control::SetLogStart { offset }));
         }
     }
 

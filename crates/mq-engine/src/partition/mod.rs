@@ -3,6 +3,7 @@
 
 pub(crate) mod acks;
 mod archive;
+mod cleanup;
 pub mod control;
 
 mod delete;
@@ -12,6 +13,7 @@ mod produce;
 mod producers;
 mod queue_driver;
 mod queue_limits;
+mod queue_needs;
 pub(crate) mod reads;
 pub(crate) mod retention;
 mod snapshots;
@@ -312,6 +314,7 @@ impl StateMachine for Partition {
             }
             api::Request::Controller(_)
             | api::Request::Archive { .. }
+            | api::Request::CleanUp { .. }
             | api::Request::Group { .. }
             | api::Request::TransferLeader { .. } => {
                 turn.reply(id, Err(api::Error::MISROUTED));

@@ -15,6 +15,7 @@ use mq_model::api::{
 };
 use mq_model::config::TopicConfig;
 use mq_model::pressure::StateKind;
+use mq_model::queues::HIDDEN_COPIES;
 use mq_model::{Feature, archive};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Body, Index, Level};
@@ -343,7 +344,10 @@ impl Partition {
     /// is committed, nothing has happened.
     fn build_copies(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
         for (id, originals, batch) in std::mem::take(&mut self.copies) {
-            let batch = batch.into_batch();
+            let mut batch = batch.into_batch();
+            if turn.image.has(HIDDEN_COPIES) {
+                batch.mark_as_copy();
+            }
             let admitted = self.check_serving(status, turn).and_then(|()| {
                 let builder = builder.as_mut().ok_or_else(|| turn.not_leader(status.leadership))?;
                 self.check_copies(&originals, &batch)?;

@@ -5,6 +5,7 @@
 //! leader would deliver records whose acks its successor has answered.
 
 use super::queue_limits::{QueueLimits, queue_state_bytes};
+use super::queue_needs::Needs;
 use crate::Effect;
 use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -16,13 +17,11 @@ use mq_model::queues::{Operation, QueueCommands, Request};
 use mq_model::{Alarm, Now};
 use mq_queues::{Leader, Listing, Output, PartitionTurn, QueueState, Scan, Scanned, announce_copies};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Offset, QuorumId, Term};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// The lowest context of these read indexes. The partition counts its own up from 1.
 const FIRST_CONTEXT: u64 = 1 << 62;
-/// Records are appended again if their queue needs no more than one in so many of the log.
-const PINNING_ONE_IN: u64 = 4;
 /// How soon a producer should try again while a new leader does not know the room of a queue, in ms.
 const UNKNOWN_ROOM_RETRY_MS: u32 = 100;
 
@@ -347,37 +346,19 @@ impl Queues {
         Control::Queues(announce_copies(originals))
     }
 
-    /// For `cleanup.policy=acked`: the end of the newest segment that no queue needs, like all before it. Also notes which
-    /// records hold back so much of the log that they should be appended again.
-    pub(crate) fn unneeded_until(
-        &mut self,
-        topic: &TopicState,
-        segments: &Segments,
-        end: Offset,
-    ) -> Option<Offset> {
-        let (state, list) = (&self.state, segments.list());
-        let are_all_open = topic.queues.iter().all(|queue| state.is_open(queue.id));
-        let leader = self
-            .leader
-            .as_mut()
-            .filter(|it| are_all_open && !topic.queues.is_empty() && !it.is_restarting())?;
-        // The older half of the sealed segments: a record is copied again only when the log has grown as much.
-        let older_half = list[..list.len().saturating_sub(1) / 2].last();
-        let copy_below = older_half.map_or(Offset(0), |segment| segment.end_offset.min(end));
-        let offsets_count = end.0.saturating_sub(segments.start().base_offset.0);
-        let needed_count = state.longest_backlog_count(end);
-        let is_worth_it =
-            needed_count.saturating_mul(PINNING_ONE_IN) <= offsets_count && !topic.config.evicts();
-        let mut needed_from = end;
-        for (queue, oldest) in state.oldest_locations() {
-            leader.set_pinning(queue, (is_worth_it && oldest < copy_below).then_some(copy_below));
-            needed_from = needed_from.min(oldest);
+    /// What the queues need of this log; `None`: that is not known, because a queue is about to begin or to go back.
+    pub(super) fn needs<'a>(&'a self, topic: &'a TopicState, segments: &'a Segments) -> Option<Needs<'a>> {
+        let has_queues = !topic.queues.is_empty() || self.state.queue_ids().next().is_some();
+        let are_all_open = topic.queues.iter().all(|queue| self.state.is_open(queue.id));
+        let is_steady = are_all_open && self.leader.as_ref().is_some_and(|leader| !leader.is_restarting());
+        (is_steady || !has_queues).then(|| Needs::new(&self.state, topic, segments))
+    }
+
+    /// Notes below which location the records of each queue should be appended again.
+    pub(super) fn set_pinning(&mut self, below_by_queue: &BTreeMap<u64, Offset>) {
+        if let Some(leader) = &mut self.leader {
+            self.needs_run |= leader.set_pinning(below_by_queue);
         }
-        self.needs_run = true;
-        // A drained queue would otherwise lose its poison records within seconds, before an operator could redrive them.
-        let kept_count = usize::from(state.has_exhausted_discards());
-        let ends = list[..list.len().saturating_sub(kept_count)].iter().map(|segment| segment.end_offset);
-        ends.take_while(|until| *until <= needed_from).last()
     }
 }
 

@@ -9,6 +9,7 @@ mod limits;
 mod members;
 mod migration;
 mod offsets;
+mod positions;
 mod shares;
 mod topics;
 mod transactions;

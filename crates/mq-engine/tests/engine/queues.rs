@@ -14,6 +14,7 @@ mod limits;
 mod obstacles;
 mod pressure;
 mod purges;
+mod retention;
 mod returns;
 mod rollbacks;
 mod sessions;

@@ -113,6 +113,8 @@ pub(crate) struct Broker {
     pub(crate) replies: BTreeMap<RequestId, Outcome>,
     pub(crate) views: BTreeMap<QuorumId, PartitionView>,
     pub(crate) events: Vec<Event>,
+    /// The offset of each [`Effect::AskGroups`].
+    pub(crate) waiting_cleanups: Vec<Offset>,
     /// The messages that the engines have sent and no test has delivered.
     pub(crate) sent: Vec<(Recipient, PeerMessage)>,
     pub(crate) image: Arc<Image>,
@@ -146,6 +148,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
             ..Default::default()
         },
         retention_interval_ms: 1_000,
+        retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,
         segment_bytes_default: 1 << 29,
         clock_pause_ms: 3_600_000,
         clock: None,
@@ -197,6 +200,7 @@ impl Broker {
             replies: BTreeMap::new(),
             views: BTreeMap::new(),
             events: Vec::new(),
+            waiting_cleanups: Vec::new(),
             sent: Vec::new(),
             image: Arc::new(Image::default()),
             leads_controller: true,
@@ -282,6 +286,7 @@ impl Broker {
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
                 Effect::Queues { .. } => {}
+                Effect::AskGroups { settled_until, .. } => self.waiting_cleanups.push(settled_until),
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];

@@ -202,7 +202,8 @@ impl<D: Disk> Pass<D> {
         }
         self.clean.end_offset = frame.header.end_offset();
         let Some(Body::Data(batch)) = &frame.body else { return Ok(()) };
-        if batch.attributes().is_control() {
+        // A copy is older than the records before it, and must not replace them.
+        if !batch.attributes().is_for_readers() {
             return Ok(());
         }
         let mut records = batch.records(self.options.decompressed_bytes_max)?;

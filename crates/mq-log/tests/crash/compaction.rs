@@ -12,7 +12,8 @@ use mq_types::persist::{ReplicaHealth, ReplicaWrite, Trim, TrimPoint};
 use mq_types::{Body, Compression, Entry, Index, Offset, Term};
 use std::path::Path;
 
-/// A word is a batch, a letter is a record with that key, and a capital is a tombstone.
+/// A word is a batch, a letter is a record with that key, and a capital is a tombstone. A batch with a `z` is a copy
+/// that was carried forward for a queue.
 const BATCHES: &str = "ab c a a aaa d ebe a a C a fa a a g a";
 /// The keys of `BATCHES` after compaction, by offset. A dot is a removed record.
 const COMPACTED: &str = "........d.be..C.f...ga";
@@ -42,6 +43,9 @@ impl KeyedLog {
                 builder.push(&NewRecord { key, value, ..NewRecord::default() }).expect("it fits");
             }
             let mut batch = builder.finish(compression);
+            if word.contains('z') {
+                batch.mark_as_copy();
+            }
             entry.term = Term(if entry.index < Index(10) { 2 } else { 3 });
             batch.stamp(entry.base_offset, entry.term);
             entry.body = Body::Data(batch);
@@ -171,6 +175,13 @@ fn only_expired_tombstones_are_removed_and_records_without_keys_stay() {
     let state = CompactionState { clean, expired_below: Offset(5), expiring: Some((Offset(6), 77)) };
     log.store.persist_round(vec![ReplicaWrite { compaction: Some(state), ..log.model.write() }]).unwrap();
     assert_eq!(log.restart(Crash::Machine { seed: 1 }), state);
+}
+
+#[test]
+fn a_copy_for_a_queue_does_not_replace_a_newer_record_of_its_key() {
+    let mut log = KeyedLog::new("a ab az", Compression::None);
+    log.compact().unwrap();
+    assert_eq!(log.keys(), ".abaz");
 }
 
 #[test]

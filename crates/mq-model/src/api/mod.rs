@@ -111,6 +111,16 @@ pub enum Request {
         /// One copy of each, in that order, without a producer.
         batch: ValidatedBatch,
     },
+    /// Delete settled records of a topic with `cleanup.policy=acked`, after the coordinators were asked which of them groups
+    /// have yet to read. The reply is a [`Reply::Deleted`] that does not wait for the deletion.
+    CleanUp {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The offset below which all records were settled before the coordinators were asked.
+        settled_until: Offset,
+        /// The lowest position of any group in the partition; `None`: no group reads it.
+        unread_from: Option<Offset>,
+    },
     /// Take a step of a backup or a restore.
     Archive {
         /// The partition's quorum.
@@ -144,6 +154,7 @@ impl Request {
             | Request::Group { quorum, .. }
             | Request::Queue { quorum, .. }
             | Request::Copy { quorum, .. }
+            | Request::CleanUp { quorum, .. }
             | Request::Archive { quorum, .. }
             | Request::TransferLeader { quorum, .. } => *quorum,
             Request::Controller(_) => QuorumId::CONTROLLER,

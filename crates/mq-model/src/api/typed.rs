@@ -118,6 +118,7 @@ contents!(groups::Reply {
     Joined(groups::Joined),
     Synced(groups::Synced),
     Roster(groups::Roster),
+    Positions(groups::Positions),
     Producer(groups::Producer),
     Enlisted(i32),
     Transactions(groups::TransactionPage),

@@ -29,6 +29,8 @@ configs! {
         "A condition on headers, such as TAGS = 'air' AND weight > 5. Records that do not match are settled without a delivery.";
     IDLE_MAX_MS = "idle.max.ms": LIMIT,
         "The queue is deleted when no consumer has used it for this long, in milliseconds. -1: never.";
+    KEEP_UNSETTLED = "keep.unsettled": Choice { choices: &["true", "false"] },
+        "Whether the topic's built-in retention of seven days spares the records that the queue has not settled.";
     KEY_ORDER = "key.order": Choice { choices: &["false", "true", QueueConfig::EXCEPT_AMQP] },
         "Whether a record is delivered only after all earlier records with its key are settled or dead. except-amqp: \
          like true, but the routing key of an AMQP message does not count as a key.";
@@ -67,6 +69,7 @@ pub struct QueueConfig {
     pub keeps_dead_letters: bool,
     pub dead_records_max: Option<u64>,
     pub idle_ms_max: Option<u64>,
+    pub keeps_unsettled: bool,
     pub has_key_order: bool,
     pub orders_routing_keys: bool,
     pub ready_records_max: Option<u64>,
@@ -99,6 +102,12 @@ impl QueueConfig {
     /// The config `locks.max`, which an older leader would ignore.
     const LOCK_LIMIT: Feature = Feature { name: "the config locks.max", level: Level::FOURTEENTH };
 
+    /// The name of the config that decides whether the built-in retention spares a queue's records.
+    pub const KEEP_UNSETTLED: &str = KEEP_UNSETTLED.name;
+    /// [`QueueConfig::KEEP_UNSETTLED`], which an older controller would refuse.
+    pub const RETENTION_CHOICE: Feature =
+        Feature { name: "the config keep.unsettled", level: Level::SIXTEENTH };
+
     /// What a cluster must have before a queue gets these configs, which are valid.
     pub fn features(configs: &BTreeMap<String, String>) -> impl Iterator<Item = Feature> {
         let filter = configs.get(FILTER.name).and_then(|text| text.parse().ok());
@@ -109,6 +118,7 @@ impl QueueConfig {
             .into_iter()
             .chain(is_except_amqp.then_some(Self::ORDER_EXCEPT_AMQP))
             .chain(configs.contains_key(LOCKS_MAX.name).then_some(Self::LOCK_LIMIT))
+            .chain(configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE))
     }
 
     /// Checks configs that a client wants a queue to have.
@@ -162,6 +172,7 @@ impl QueueConfig {
                 || QueueConfig::dead_letter_topic(configs).is_some(),
             dead_records_max: limit(&DEAD_MAX).map(|max| max.max(1)),
             idle_ms_max: limit(&IDLE_MAX_MS),
+            keeps_unsettled: is_set(&KEEP_UNSETTLED),
             has_key_order,
             orders_routing_keys: is_set(&KEY_ORDER),
             ready_records_max: limit(&LENGTH_MAX),

@@ -24,8 +24,8 @@ configs! {
     CLEANUP_POLICY = "cleanup.policy":
         Choice { choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete", "none"] },
         "How old records are removed. delete: according to retention.ms and retention.bytes. compact: the newest record \
-         of each key is kept, and records must have keys. acked: once all queues of the topic have settled them. none: \
-         never. If two policies are listed, both apply.";
+         of each key is kept, and records must have keys. acked: once all queues of the topic have settled them and \
+         all groups have read them. none: never. If two policies are listed, both apply.";
     COMPRESSION_TYPE = "compression.type":
         Choice { choices: &["producer", "none", "gzip", "snappy", "lz4", "zstd"] },
         "The compression codec for stored batches. producer: keep the codec that the producer used.";
@@ -68,9 +68,11 @@ configs! {
     RETENTION_BYTES = "retention.bytes": Number { default: UNLIMITED, smallest: i64::MIN, largest: i64::MAX },
         "How large a partition may grow before its oldest records are deleted, in bytes. It may exceed this by an \
          eighth, or by 64 KiB, while a segment fills. Negative: no limit.";
-    RETENTION_MS = "retention.ms": Number { default: 604_800_000, smallest: UNLIMITED, largest: i64::MAX },
+    RETENTION_MS = "retention.ms":
+        Number { default: TopicConfig::RETENTION_MS_DEFAULT, smallest: UNLIMITED, largest: i64::MAX },
         "How long records are kept after they are appended, in milliseconds. Deletion may lag by an eighth of this \
-         time, or by 10 s. -1: no limit.";
+         time, or by 10 s. The built-in default spares records that a queue has not settled. With acked: how long \
+         settled records are kept for groups. -1: no limit.";
     SEGMENT_BYTES = "segment.bytes":
         Number { default: 1 << 30, smallest: 64 << 10, largest: i32::MAX as i64 },
         "The size at which a new segment begins, in bytes, or an eighth of retention.bytes if that is less. The \
@@ -99,6 +101,11 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// How long records are kept after they were appended, in ms; `None`: for ever.
     pub retention_ms: Option<i64>,
+    /// Whether `retention.ms` is set, on the topic or as the cluster's default. Only then does it delete records that a
+    /// queue has not settled.
+    pub is_retention_set: bool,
+    /// With [`TopicConfig::deletes_acked`], the age up to which records are kept for groups, in ms; `None`: any age.
+    pub group_retention_ms: Option<i64>,
     /// The size at which a segment is full, in bytes; `None`: each broker's own default.
     pub segment_bytes: Option<u64>,
     /// The age at which a segment ends even if it is not full, in ms; at least 1.
@@ -167,6 +174,8 @@ impl TopicConfig {
     pub const NEVER_TRUE: &[(&str, &str)] = &NEVER_TRUE;
     /// The name of the config for the largest batch. Its upper bound also depends on the options of the broker.
     pub const MAX_MESSAGE_BYTES: &'static str = MAX_MESSAGE_BYTES.name;
+    /// The built-in `retention.ms`: seven days.
+    pub const RETENTION_MS_DEFAULT: i64 = 604_800_000;
     /// [`TopicConfig::waiving_default_size_limit`]. An older leader would refuse the batch.
     pub const SIZE_WAIVERS: Feature =
         Feature { name: "a record above the default max.message.bytes", level: Level::FOURTEENTH };
@@ -264,6 +273,21 @@ impl TopicConfig {
         self
     }
 
+    /// The configs with another built-in `retention.ms`.
+    #[must_use]
+    pub fn with_default_retention(mut self, retention_ms: i64) -> TopicConfig {
+        if !self.is_retention_set {
+            self.retention_ms = self.retention_ms.and(Some(retention_ms));
+            self.group_retention_ms = Some(retention_ms);
+        }
+        self
+    }
+
+    /// The age at which records are deleted even if a queue has not settled them, in ms; `None`: at no age.
+    pub fn unsettled_retention_ms(&self) -> Option<i64> {
+        if self.is_retention_set { self.retention_ms } else { None }
+    }
+
     /// Whether old records leave the brokers' disks for the store.
     pub fn evicts(&self) -> bool {
         self.tiering.is_some_and(|tiering| tiering.evicts)
@@ -335,6 +359,7 @@ impl TopicConfig {
         let log_append_time = configs.choice(&MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime";
         let distance =
             |key: &ConfigDef| Some(configs.number(key)).filter(|ms| !log_append_time && *ms < i64::MAX);
+        let age_limit_ms = Some(configs.number(&RETENTION_MS)).filter(|ms| *ms != UNLIMITED);
         TopicConfig {
             max_message_bytes: unsigned(&MAX_MESSAGE_BYTES).expect("its bounds are not negative"),
             is_size_limit_set: configs.of_key(&MAX_MESSAGE_BYTES).contains_key(MAX_MESSAGE_BYTES.name),
@@ -343,7 +368,9 @@ impl TopicConfig {
             timestamp_ahead_ms_max: distance(&TIMESTAMP_AFTER_MAX_MS),
             timestamp_behind_ms_max: distance(&TIMESTAMP_BEFORE_MAX_MS),
             retention_bytes: unsigned(&RETENTION_BYTES).filter(|_| deletes),
-            retention_ms: Some(configs.number(&RETENTION_MS)).filter(|ms| deletes && *ms != UNLIMITED),
+            retention_ms: if deletes { age_limit_ms } else { None },
+            is_retention_set: configs.of_key(&RETENTION_MS).contains_key(RETENTION_MS.name),
+            group_retention_ms: age_limit_ms,
             segment_bytes: SEGMENT_BYTES
                 .own_value(configs.of_key(&SEGMENT_BYTES))
                 .and_then(|value| value.parse().ok()),

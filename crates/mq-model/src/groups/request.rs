@@ -16,6 +16,9 @@ use mq_types::{Level, PartitionId, TopicId};
 use prost::Message;
 use std::fmt;
 
+/// [`Request::LowestPositions`]. Without it, cleanup and the deletion of an AMQP queue do not wait for groups.
+pub const GROUP_POSITIONS: Feature = Feature { name: "keeping records for groups", level: Level::SIXTEENTH };
+
 impl Request {
     /// The group or transactional id whose coordinator answers the request; `None`: the sender chooses the coordinator.
     pub fn group(&self) -> Option<&str> {
@@ -36,7 +39,7 @@ impl Request {
             | Request::ClassicHeartbeat(ClassicHeartbeat { group, .. })
             | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
             Request::Transaction(asked) => (!asked.has_no_name()).then_some(&asked.name),
-            Request::List(_) => None,
+            Request::List(_) | Request::LowestPositions(_) => None,
         }
     }
 
@@ -50,7 +53,11 @@ impl Request {
             | Request::Sync(_)
             | Request::ClassicHeartbeat(_)
             | Request::ClassicLeave(_) => false,
-            Request::FetchOffsets(_) | Request::History(_) | Request::Describe(_) | Request::List(_) => true,
+            Request::FetchOffsets(_)
+            | Request::History(_)
+            | Request::Describe(_)
+            | Request::List(_)
+            | Request::LowestPositions(_) => true,
             Request::Transaction(asked) => asked.only_reads(),
             Request::SelfAssigned(asked) => asked.member_action == Some(MemberAction::List(())),
             Request::Seek(Seek { validate_only, .. })

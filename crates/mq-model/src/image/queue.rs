@@ -1,6 +1,7 @@
 //! What the image knows of a queue.
 
 use super::{DeclaredQueue, QueueInfo};
+use crate::amqp::{QueueType, stored};
 use crate::config::QueueConfig;
 use mq_types::partitioner::murmur2;
 
@@ -17,8 +18,13 @@ impl QueueInfo {
 }
 
 impl DeclaredQueue {
-    /// Whether deleting the queue purges its topic.
-    pub fn ends_with_topic(&self) -> bool {
+    /// Whether the queue is a stream. Its consumers read the log, so it never settles a record.
+    pub fn is_stream(&self) -> bool {
+        QueueType::of(&stored(&self.arguments)) == QueueType::Stream
+    }
+
+    /// Whether the topic was made for this queue, and no other protocol has written to it or read it in a group.
+    pub(super) fn has_own_topic(&self) -> bool {
         !self.has_adopted_topic && !self.has_foreign_records
     }
 }

@@ -6,12 +6,18 @@
 //! - An AMQP queue has a topic, which other protocols may use too.
 
 use super::{Companion, DeclaredQueue, Image, SHARED_TOPICS, Topic};
+use crate::Feature;
+use crate::config::QueueConfig;
 use mq_types::partitioner::partition_for_key;
-use mq_types::{QuorumId, TopicId};
+use mq_types::{Level, QuorumId, TopicId};
 use std::sync::Arc;
 
 /// The names that the broker makes up. Such a queue is its client's mailbox, and its topic would never be used again.
 const SERVER_NAMED_PREFIX: &str = "amq.";
+
+/// A topic with further queues outlives its AMQP queue. An older broker would purge it when it applies the deletion.
+const QUEUES_KEEP_TOPIC: Feature =
+    Feature { name: "a topic that is kept for its other queues", level: Level::SIXTEENTH };
 
 impl Image {
     /// The quorum that keeps this group, for ever; `None`: the coordinators have not been created yet.
@@ -66,13 +72,30 @@ impl Image {
         self.topology.queue(info.amqp_host.as_ref()?, &info.amqp_name)
     }
 
-    /// Whether [`crate::controller::QueueAction::KeepTopic`] must come before another protocol writes here.
+    /// Whether deleting the AMQP queue on this topic purges the topic.
+    pub fn ends_with_amqp_queue(&self, topic: &Topic) -> bool {
+        let Some(queue) = self.declared_queue(topic) else { return false };
+        let has_other_queues = topic.queues.len() > 1 && queue.owner.is_none() && self.has(QUEUES_KEEP_TOPIC);
+        queue.has_own_topic() && !has_other_queues
+    }
+
+    /// The configs in force for the queue of this group, which the topic must have.
+    pub fn queue_config(&self, topic: &Topic, group: &str) -> QueueConfig {
+        let mut config = QueueConfig::of(&topic.queues[group].configs);
+        if group == DeclaredQueue::GROUP && self.declared_queue(topic).is_some_and(DeclaredQueue::is_stream) {
+            config.keeps_unsettled = false;
+        }
+        config
+    }
+
+    /// Whether [`crate::controller::QueueAction::KeepTopic`] must come before another protocol writes here, and before the
+    /// AMQP queue is deleted if a group reads here.
     pub fn would_purge_foreign_records(&self, topic: &Topic) -> bool {
         let Some(info) = topic.queues.get(DeclaredQueue::GROUP) else { return false };
         let is_lasting =
             |queue: &DeclaredQueue| queue.owner.is_none() && !info.amqp_name.starts_with(SERVER_NAMED_PREFIX);
         self.has(SHARED_TOPICS)
-            && self.declared_queue(topic).is_some_and(|queue| queue.ends_with_topic() && is_lasting(queue))
+            && self.declared_queue(topic).is_some_and(|queue| queue.has_own_topic() && is_lasting(queue))
     }
 
     /// Whether this topic goes to the trash if the broker deletes its AMQP queue with a backlog. Temporary queues do not,
@@ -82,7 +105,7 @@ impl Image {
         let Some(queue) = self.declared_queue(topic) else { return false };
         let is_temporary =
             !queue.is_durable || queue.owner.is_some() || info.amqp_name.starts_with(SERVER_NAMED_PREFIX);
-        queue.ends_with_topic() && !is_temporary
+        self.ends_with_amqp_queue(topic) && !is_temporary
     }
 
     /// Whether the broker may move this topic to the trash unasked, in a cluster that allows so many partitions. Without

@@ -87,7 +87,7 @@ impl FetchedRecords {
     pub fn next_record(&mut self) -> Result<Option<(Record, i32)>, Error> {
         loop {
             let Some(batch) = &mut self.decoded else {
-                let Some(stored) = self.stored.find(|batch| !batch.attributes().is_control()) else {
+                let Some(stored) = self.stored.find(|batch| batch.attributes().is_for_readers()) else {
                     self.next_offset = self.end_offset;
                     return Ok(None);
                 };

@@ -24,6 +24,8 @@ pub struct Views {
     quorum_changes: watch::Sender<u64>,
     /// The queues that this broker leads.
     pub queues: crate::replicas::led_queues::LedQueues,
+    /// The partitions whose cleanup waits for the offsets of groups.
+    pub cleanups: crate::replicas::waiting_cleanups::WaitingCleanups,
     /// The shared limits that are near.
     pub near_limits: crate::replicas::near_limits::NearLimits,
     /// Where the replicas have which of their producers' timestamps.

@@ -205,6 +205,9 @@ impl Shard {
                     let inspection = crate::archive::inspect(Arc::clone(&self.scans.router.local), order);
                     self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(inspection));
                 }
+                Effect::AskGroups { quorum, settled_until } => {
+                    self.replicas.views.cleanups.add(quorum, settled_until);
+                }
                 Effect::Queues { quorum, summaries } => self.replicas.views.queues.publish(quorum, summaries),
                 Effect::Publish { quorum, view } => to_wake.push(self.replicas.views.publish(quorum, view)),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),

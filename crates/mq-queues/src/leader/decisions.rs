@@ -39,7 +39,8 @@ impl Leader {
         context: &mut TurnContext<'_>,
     ) -> Result<u64, Error> {
         let (offset, state) = (Offset(offset), context.state);
-        if state.recalled.contains(&offset) {
+        let location = state.location(offset);
+        if state.recalled.contains(&offset) || state.recalled.contains(&location) {
             return Ok(0);
         }
         // The clock of an earlier leader may have been ahead.
@@ -55,9 +56,8 @@ impl Leader {
                 "it is too late to recall this record: it is due, and may have been delivered",
             ));
         }
-        if !context.offsets.contains(&offset) || state.location(offset) != offset {
-            let problem = "the record has left its place in the log; if queues still have it, cancel it in each of them";
-            return Err(invalid("offset", problem));
+        if !context.offsets.contains(&location) {
+            return Err(invalid("offset", "the log does not have this record"));
         }
         if state.recalled.len() >= RECALLED_RUNS_MAX_COUNT {
             let problem = format!(

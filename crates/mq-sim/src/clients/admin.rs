@@ -180,7 +180,7 @@ impl Clients {
         self.admin.topics += 1;
         let mut topic_id = [0; 16];
         topic_id[..8].copy_from_slice(&self.random.draw().to_le_bytes());
-        let mut configs = self.config.compaction.map(|options| options.topic_configs()).unwrap_or_default();
+        let mut configs = self.config.topic_configs();
         if let Some(bytes) = self.config.retention_bytes {
             configs.insert("retention.bytes".to_owned(), bytes.to_string());
         }

@@ -1,5 +1,6 @@
-//! The users of queues: a producer of jobs, workers, and an operator. They judge nothing: `queue_judge` does.
+//! The users of queues: a producer of jobs, workers, an operator, and a group. `queue_judge` judges all but the group.
 
+mod cleanup;
 mod operator;
 mod worker;
 
@@ -12,6 +13,7 @@ use crate::queue_judge::Report;
 use crate::random::Random;
 use crate::time::EPOCH_WALL_MS;
 use bytes::Bytes;
+use cleanup::{Cleanup, CleanupCall};
 use mq_model::api::{self, Acks, Produce};
 use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_model::image::Topic;
@@ -55,6 +57,7 @@ pub(crate) struct Jobs {
     /// What workers have seen and the judge has not, each with its queue.
     pub(crate) reports: Vec<(usize, Report)>,
     operator: Operator,
+    cleanup: Cleanup,
     /// What to send in the next turn.
     outbox: Vec<(JobCall, ClientRequest)>,
 }
@@ -81,6 +84,7 @@ pub(super) enum JobCall {
     Stray {
         queue: usize,
     },
+    Cleanup(CleanupCall),
     Ignored,
 }
 
@@ -105,6 +109,7 @@ impl Jobs {
             stale_pulls: Vec::new(),
             reports: Vec::new(),
             operator: Operator::default(),
+            cleanup: Cleanup::default(),
             outbox: Vec::new(),
         }
     }
@@ -219,7 +224,8 @@ impl Clients {
         all.level = self.groups.image.level;
         let (now_us, is_healed) = (io.context.now_us(), self.healed_at_us.is_some());
         let is_paused = self.is_draining || all.operator.emptying_turns_left > 0;
-        if all.is_open == [true; 2] && !is_paused && all.random.one_in(5) {
+        let awaits_group = self.config.has_group_on_jobs() && !all.cleanup.has_committed;
+        if all.is_open == [true; 2] && !is_paused && !awaits_group && all.random.one_in(5) {
             all.produce(self.config.compaction.is_some(), now_us);
         }
         all.run_workers(self.config.brokers, is_healed, now_us);
@@ -243,6 +249,7 @@ impl Clients {
             };
             self.send_request(broker, request, Purpose::Job(call), io);
         }
+        self.run_cleanup(io);
         if moves && !is_healed {
             self.reassign(JOBS.to_owned(), 0, io);
         }
@@ -262,7 +269,13 @@ impl Clients {
         answer: Option<ClientResponse>,
         now_us: u64,
     ) {
-        self.jobs.as_mut().expect("this run has queues").answered(call, broker, answer, now_us);
+        let all = self.jobs.as_mut().expect("this run has queues");
+        if let JobCall::Cleanup(call) = call {
+            let judged = all.cleanup_answered(call, answer);
+            self.violation = self.violation.take().or(judged.err());
+            return;
+        }
+        all.answered(call, broker, answer, now_us);
     }
 
     /// Takes the next step towards a topic with both queues.
@@ -277,7 +290,10 @@ impl Clients {
                 }
             };
         }
-        if self.metadata.brokers < self.config.brokers {
+        // Each leader of the topic then knows that there are coordinators to ask.
+        let awaits_coordinators =
+            self.config.has_group_on_jobs() && self.groups.image.coordinators_topic.is_none();
+        if self.metadata.brokers < self.config.brokers || awaits_coordinators {
             return;
         }
         let policy = if all.options.deletes_acked { "acked" } else { "delete" };

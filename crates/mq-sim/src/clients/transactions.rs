@@ -171,7 +171,7 @@ impl Clients {
             topic_id: TopicId([7; 16]),
             partition_count: Some(2),
             replication_factor: Some(3),
-            configs: self.config.compaction.map(|options| options.topic_configs()).unwrap_or_default(),
+            configs: self.config.topic_configs(),
             validate_only: false,
         };
         self.send_admin(AdminAction::Other, request, io);
@@ -188,7 +188,7 @@ impl Clients {
             topic_id: TopicId([29; 16]),
             partition_count: Some(callers::PARTITIONS_COUNT),
             replication_factor: Some(3),
-            configs: BTreeMap::new(),
+            configs: self.config.plain_topic_configs(),
             validate_only: false,
         };
         self.send_admin(AdminAction::Other, request, io);

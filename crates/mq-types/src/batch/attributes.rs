@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bits 0-2 compression   3 timestamp type   4 transactional   5 control   6 delete horizon
-//! bit 8 abort (only in mq's markers)   7, 9-15 unused
+//! bit 8 abort (only in mq's markers)   9 copy (only in mq's logs)   7, 10-15 unused
 //! ```
 
 use super::{BatchError, TransactionPart};
@@ -14,6 +14,7 @@ const TRANSACTIONAL: u16 = 1 << 4;
 const CONTROL: u16 = 1 << 5;
 const DELETE_HORIZON: u16 = 1 << 6;
 const ABORT: u16 = 1 << 8;
+const COPY: u16 = 1 << 9;
 
 /// Which clock the timestamps of a batch come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +62,20 @@ impl Attributes {
     /// Whether the batch marks the end of a transaction and has no records of clients.
     pub fn is_control(self) -> bool {
         self.0 & CONTROL != 0
+    }
+
+    /// Whether the batch has copies of older records, which the broker has carried forward for its queues.
+    pub fn is_copy(self) -> bool {
+        self.0 & COPY != 0
+    }
+
+    /// Whether readers of the log get the batch's records. They have already had the originals of copies.
+    pub fn is_for_readers(self) -> bool {
+        !self.is_control() && !self.is_copy()
+    }
+
+    pub(super) fn with_copy(self) -> Attributes {
+        Attributes(self.0 | COPY)
     }
 
     /// What the batch is to a transaction; `None`: it belongs to none.

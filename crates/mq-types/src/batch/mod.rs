@@ -307,6 +307,12 @@ impl Batch {
         });
     }
 
+    /// Hides the batch from readers of the log; see [`Attributes::is_copy`]. Computes the checksum again.
+    pub fn mark_as_copy(&mut self) {
+        let attributes = self.attributes().with_copy();
+        self.change_rest(|rest| rest[..2].copy_from_slice(&attributes.0.to_be_bytes()));
+    }
+
     /// Changes the producer. Computes the checksum again, and copies the records if they are shared:
     /// [`BatchBuilder::finish_as`] does neither.
     pub fn set_producer(&mut self, producer: Option<ProducerIdentity>) {

@@ -99,7 +99,7 @@ Examples:
   mqctl explain queue jobs
   mqctl explain queue jobs workers -o json
 
-A topic with cleanup.policy=acked keeps its log from the oldest record that one of its queues has not settled.";
+Unless a retention limit is set, a topic keeps its log from the oldest record that a queue has not settled.";
 
 pub(crate) const BENCH: &str = "\
 Examples:

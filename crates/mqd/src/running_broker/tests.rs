@@ -156,6 +156,7 @@ async fn handed_over(config: &Config) -> String {
         groups,
         group_metrics_interval_ms: _,
         retention_interval_ms,
+        retention_ms_default: _,
         clock_pause_ms,
         segment_size_bytes_max,
         preallocate_step_bytes,

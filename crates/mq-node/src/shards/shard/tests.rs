@@ -45,6 +45,7 @@ fn engine() -> Engine {
         new_cluster_level: mq_types::Levels::SUPPORTED.newest,
         controller: Default::default(),
         retention_interval_ms: 30_000,
+        retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,
         segment_bytes_default: 1 << 20,
         clock_pause_ms: 0,
         clock: None,

@@ -18,6 +18,8 @@ const EMPTYING_TURNS: u32 = 40;
 #[derive(Default)]
 pub(super) struct Operator {
     pub(super) emptying_turns_left: u32,
+    /// The highest log start that the operator has asked for.
+    pub(super) deleted_below: u64,
     /// How the queues have stood since the producer has stopped for good.
     summaries: [Option<Summary>; 2],
     /// Whether a peek has listed the dead letters of a drained queue, so that the judge has seen that all others ended.
@@ -53,7 +55,7 @@ impl Jobs {
             0..10 => self.describe(queue, false),
             10..25 => self.peek(queue, Selection::All, false),
             25..30 => self.peek(queue, Selection::Dead, false),
-            30..60 if self.options.deletes_acked => self.peek(queue, Selection::Pinning, false),
+            30..60 => self.peek(queue, Selection::Pinning, false),
             60 if self.random.one_in(4) => {
                 self.ask(queue, Operation::Redrive(Offsets::default()), JobCall::Ignored);
             }
@@ -103,6 +105,7 @@ impl Jobs {
     }
 
     fn delete_before(&mut self, offset: u64) {
+        self.operator.deleted_below = self.operator.deleted_below.max(offset);
         let request = ClientRequest::DeleteRecords { quorum: self.quorum(), before: Some(Offset(offset)) };
         self.outbox.push((JobCall::Ignored, request));
     }
