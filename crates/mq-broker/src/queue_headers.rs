@@ -6,6 +6,8 @@
 use crate::api::{Error, invalid};
 use mq_model::config::TopicConfig;
 use mq_model::image::Topic;
+use mq_node::wall_ms;
+use mq_types::queue_header::DELIVER_AT_HEADER;
 use mq_types::{Batch, Compression, queue_header};
 
 /// What the keys of the checked headers begin with.
@@ -18,11 +20,18 @@ const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 /// # Errors
 /// A queue would not act on a header as the producer intends.
 pub fn check_queue_headers<'a>(
-    _config: &TopicConfig,
+    config: &TopicConfig,
     headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
 ) -> Result<(), Error> {
     for (key, value) in headers {
         queue_header::check(key, value).map_err(|problem| invalid("headers", problem))?;
+        if key == DELIVER_AT_HEADER.as_bytes()
+            && let Some(due_ms) = value.and_then(queue_header::number)
+        {
+            config
+                .check_delay(due_ms.saturating_sub(wall_ms()))
+                .map_err(|problem| invalid("headers", problem))?;
+        }
     }
     Ok(())
 }

@@ -94,14 +94,9 @@ fn check(
     mut message: wire::Message,
 ) -> Answer<Outgoing> {
     let system = message.system_properties.take().unwrap_or_default();
-    if let Some(due) = system.delivery_timestamp
-        && let Some(retention_ms) = TopicConfig::of(topic).unsettled_retention_ms()
-        && message::to_ms(due) - wall_ms() >= retention_ms
-    {
-        let problem = format!(
-            "the message would be deleted before it is due: the topic's retention.ms is {retention_ms}"
-        );
-        return Err(refusal(Code::IllegalDeliveryTime, problem));
+    if let Some(due) = system.delivery_timestamp {
+        let checked = TopicConfig::of(topic).check_delay(message::to_ms(due).saturating_sub(wall_ms()));
+        checked.map_err(|problem| refusal(Code::IllegalDeliveryTime, problem))?;
     }
     let due_ms = system.delivery_timestamp.map_or(0, message::to_ms);
     let kind = match system.message_type() {

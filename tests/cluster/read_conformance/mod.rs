@@ -70,7 +70,7 @@ async fn no_reader_sees_a_record_that_is_carried_forward_for_a_queue() {
     // Only the record at offset 0 stays unsettled.
     let settled = String::from_iter((1..8).map(|offset| format!(" --offset {offset}")));
     scene.run(&format!("queue cancel {TOPIC} amqp{settled}"));
-    scene.run(&format!("topic alter {TOPIC} --set cleanup.policy=acked"));
+    scene.run(&format!("topic alter {TOPIC} --set cleanup.policy=acked --yes"));
     let peek = format!("{} queue peek {TOPIC} amqp -o json", scene.cluster.local_option(0));
     scene.cluster.wait_for(|_| require(stdout(&mqctl(&peek)).contains("mq-copy-of"), "there is no copy"));
 

@@ -112,6 +112,8 @@ fn a_change_that_can_delete_existing_records_counts_them_and_asks() {
         ("topic alter t --set cleanup.policy=acked", "cleanup.policy=acked", "2."),
         ("topic defaults --set retention.ms=1h", "a shorter retention time", "7 in 2 topics"),
         ("queue alter t g --set dead.letters=discard", "dead.letters=discard", "3."),
+        ("topic defaults --set retention.ms=7d", "a retention time that also applies to queues", "3."),
+        ("queue alter t g --set keep.unsettled=false", "keep.unsettled=false", "3."),
         ("queue alter t g --set filter=a=1", "a new filter", "3."),
         ("queue alter t g --set idle.max.ms=1h", "deleting the queue when it is unused", "3."),
         ("queue alter t g --set auto.delete=true", "deleting the queue when it is unused", "3."),

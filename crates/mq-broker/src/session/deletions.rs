@@ -13,7 +13,6 @@ use crate::wall_ms;
 use futures::{StreamExt, stream};
 use hazards::{Hazard, QueueRecords, TopicRecords};
 use mq_model::access::Operation::{Alter, AlterConfigs};
-use mq_model::config::topic_defaults::has_effect;
 use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::Topic;
 use mq_model::queues::Summary;
@@ -138,9 +137,7 @@ impl<'a> DeletionCalls<'a> {
         }
 
         let image = self.client.node().images.current();
-        let mut defaults = changed(&image.topic_defaults(), set, unset);
-        defaults.retain(|name, value| has_effect(name, value));
-        let defaults = Arc::new(defaults);
+        let defaults = Arc::new(changed(&image.topic_defaults(), set, unset));
 
         let mut found = Vec::new();
         for topic in image.names.values().map(|id| &image.topics[id]) {
@@ -228,9 +225,9 @@ impl<'a> DeletionCalls<'a> {
             };
             let stored_count = bounds.high_watermark.0.saturating_sub(bounds.log_start.0);
             match affects {
-                TopicRecords::Stored { .. } => {
+                TopicRecords::Stored { spares_unsettled, .. } => {
                     affected.records_count += stored_count;
-                    affected.unsettled_count += unsettled_count;
+                    affected.unsettled_count += if spares_unsettled { 0 } else { unsettled_count };
                 }
                 TopicRecords::Settled => {
                     affected.records_count += stored_count.saturating_sub(unsettled_count);
@@ -239,7 +236,7 @@ impl<'a> DeletionCalls<'a> {
             }
         }
 
-        if let TopicRecords::Stored { age_ms_max: Some(age_ms) } = affects
+        if let TopicRecords::Stored { age_ms_max: Some(age_ms), .. } = affects
             && affected.records_count > 0
         {
             let counts = self.census.older_than(topic, wall_ms().saturating_sub(age_ms).max(0)).await;

@@ -95,6 +95,21 @@ async fn a_header_that_a_queue_would_not_honour_is_refused_by_every_call() {
 }
 
 #[tokio::test]
+async fn a_delay_beyond_a_retention_that_was_set_is_refused_by_every_call() {
+    let running = start().await;
+    running.create_with("t", 1, &[("retention.ms", "3600000")]).await;
+    running.queues().configure_queue(configure("g", "attempts.max", "9")).await.unwrap();
+    for (delay_ms, is_refused) in [(1_800_000, false), (7_200_000, true)] {
+        let due_ms = (mq_broker::wall_ms() + delay_ms).to_string();
+        for outcome in send_everywhere(&running, "mq-deliver-at", Some(&due_ms)).await {
+            let problem = outcome.err().map(|status| status.message().contains("deleted before it is due"));
+            assert_eq!(problem, is_refused.then_some(true), "after {delay_ms} ms");
+        }
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn an_invalid_header_fails_no_concurrent_call_and_no_copy_of_a_log() {
     let running = start().await;
     running.create("t", 1).await;

@@ -288,6 +288,20 @@ impl TopicConfig {
         if self.is_retention_set { self.retention_ms } else { None }
     }
 
+    /// Checks that retention keeps a record for as long as it is delayed.
+    ///
+    /// # Errors
+    /// The message has both durations, and says what to do.
+    pub fn check_delay(&self, delay_ms: i64) -> Result<(), String> {
+        match self.unsettled_retention_ms() {
+            Some(retention_ms) if delay_ms > 0 && delay_ms >= retention_ms => Err(format!(
+                "the record would be deleted before it is due: its delay is {delay_ms} ms, and the topic's \
+                 retention.ms is {retention_ms}; raise or unset retention.ms"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether old records leave the brokers' disks for the store.
     pub fn evicts(&self) -> bool {
         self.tiering.is_some_and(|tiering| tiering.evicts)

@@ -1,13 +1,18 @@
 //! Bad input gets RocketMQ's codes, and changes nothing.
 
 use crate::client::{Client, in_seconds, named, seconds, start};
+use mq_broker::controller::Request;
 use mq_rocketmq::wire::{self, Code, Message, ReceiveMessageRequest, SystemProperties};
 use mq_testkit::{eventually, require, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
 async fn a_request_with_a_bad_message_stores_none_of_its_messages() {
-    let (_server, client) = start().await;
+    let (server, client) = start().await;
+    let set = [("retention.ms".to_owned(), "604800000".to_owned())].into();
+    let limit =
+        Request::AlterTopicConfigs { name: "t".to_owned(), set, unset: Vec::new(), validate_only: false };
+    server.local().change_metadata(limit).await.unwrap();
     let good = || client.message("good", Default::default());
     let with = |system| client.message("bad", system);
     let properties = |keys: &[String]| Message {

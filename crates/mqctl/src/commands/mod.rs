@@ -39,7 +39,6 @@ mod policy;
 mod produce;
 mod produce_input;
 mod produce_keyed;
-mod produce_retention;
 mod produce_tally;
 mod profile;
 mod queue;

@@ -36,9 +36,6 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> any
     let mut input = Input::open(&args, format, globals.quiet)?;
     let session = &Session::open(globals, output).await?;
     input.place_copies(session, &args).await?;
-    if let Some(due_in_ms) = template.due_in_ms() {
-        super::produce_retention::warn_if_deleted_before(session, &args.topic, due_in_ms).await;
-    }
     if args.atomic || args.idempotency_key.is_some() {
         if input.is_typed() {
             session.say("one record per line; ctrl-D sends them");
@@ -180,11 +177,6 @@ impl Template {
             at_ms: args.at,
             delay_ms: args.delay.map(|delay| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX)),
         })
-    }
-
-    /// How long queues will hold back a record that is sent now; `None` without `--delay` and `--at`.
-    fn due_in_ms(&self) -> Option<i64> {
-        self.at_ms.map(|at_ms| at_ms.saturating_sub(Timestamp::now().as_millisecond())).or(self.delay_ms)
     }
 
     /// Applies the template to a record that was read. The key, the partition and the due time of the command line win over

@@ -70,9 +70,10 @@ fn configs_are_sent_without_their_units() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delay_beyond_the_retention_is_warned_of() {
+async fn a_delay_beyond_a_retention_that_was_set_is_refused() {
     let (mqctl, _broker) = broker_after(&["topic create t -p 1"]).await;
-    for (configs, flags, is_warned) in [
+    for (configs, flags, is_refused) in [
+        ("cleanup.policy=delete", "--delay 30d", false),
         ("retention.ms=1h", "--delay 30m", false),
         ("retention.ms=1h", "--delay 2h", true),
         ("retention.ms=1h", "--delay 2h --atomic", true),
@@ -82,8 +83,10 @@ async fn a_delay_beyond_the_retention_is_warned_of() {
         ("cleanup.policy=delete --set retention.ms=-1", "--delay 2h", false),
     ] {
         mqctl.ok(&format!("topic alter t --yes --set {configs}")).await;
-        let said = mqctl.says(&format!("produce t a {flags}")).await;
-        assert_eq!(said.contains("before these are due"), is_warned, "{configs} {flags}: {said}");
+        let ran = mqctl.run(&format!("produce t a {flags}")).await;
+        let said = String::from_utf8_lossy(&ran.stderr);
+        let outcome = (!ran.status.success(), said.contains("would be deleted before it is due"));
+        assert_eq!(outcome, (is_refused, is_refused), "{configs} {flags}: {said}");
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) struct Hazard<Records> {
 #[derive(Clone, Copy)]
 pub(super) enum TopicRecords {
     /// All of them. Those above the age limit, if there is one, are deleted at once.
-    Stored { age_ms_max: Option<i64> },
+    Stored { age_ms_max: Option<i64>, spares_unsettled: bool },
     /// Those that every queue has settled.
     Settled,
     /// Those that a queue has not settled.
@@ -45,12 +45,6 @@ fn select<Records, const COUNT: usize>(all: [(bool, &'static str, Records); COUN
     all.into_iter().filter_map(|(holds, cause, affects)| holds.then_some(Hazard { cause, affects })).collect()
 }
 
-/// The retention time that also deletes unsettled records, which the built-in one does not.
-fn explicit_retention_ms(topic: &Topic) -> Option<i64> {
-    let is_set = TopicConfig::set_or_inherited(topic).contains_key("retention.ms");
-    TopicConfig::of(topic).retention_ms.filter(|_| is_set)
-}
-
 pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecords>> {
     let (before, after) = (TopicConfig::of(topic), TopicConfig::of(changed));
     let lag_ms = |config: &TopicConfig| config.compaction.map(|it| it.lag_ms_min);
@@ -58,12 +52,14 @@ pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecord
 
     let is_shorter = falls(before.retention_ms, after.retention_ms);
     let reaches_queues =
-        !topic.queues.is_empty() && falls(explicit_retention_ms(topic), explicit_retention_ms(changed));
+        !topic.queues.is_empty() && falls(before.unsettled_retention_ms(), after.unsettled_retention_ms());
     let compacts_earlier =
         falls(lag_ms(&before), lag_ms(&after)) || falls(tombstone_ms(&before), tombstone_ms(&after));
-    let stored = TopicRecords::Stored { age_ms_max: None };
+    let stored = TopicRecords::Stored { age_ms_max: None, spares_unsettled: false };
+    let aged =
+        TopicRecords::Stored { age_ms_max: after.retention_ms, spares_unsettled: !after.is_retention_set };
     select([
-        (is_shorter, "a shorter retention time", TopicRecords::Stored { age_ms_max: after.retention_ms }),
+        (is_shorter, "a shorter retention time", aged),
         (
             reaches_queues && !is_shorter,
             "a retention time that also applies to queues",
@@ -101,6 +97,7 @@ pub(super) fn of_queue(
             QueueRecords::Pending,
         ),
         (discards && falls(before.ttl_ms, after.ttl_ms), "a shorter time to live", QueueRecords::Future),
+        (before.keeps_unsettled && !after.keeps_unsettled, "keep.unsettled=false", QueueRecords::Unsettled),
         (has_new_filter, "a new filter", QueueRecords::Pending),
         (ends_earlier, "deleting the queue when it is unused", QueueRecords::Unsettled),
     ])
