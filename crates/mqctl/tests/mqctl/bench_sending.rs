@@ -146,7 +146,9 @@ async fn a_record_larger_than_the_topic_takes_ends_the_bench_at_once() {
 #[tokio::test]
 async fn create_makes_the_topic_as_asked_and_leaves_an_existing_one() {
     let (mqctl, _broker) =
-        broker_after(&["bench produce b -n 1 --create -p 2", "bench produce b -n 1 --create -p 3"]).await;
+        broker_after(&["bench produce b -n 1 --create -p 2", "bench produce b -n 1 --create"]).await;
+    let said = mqctl.fails(1, "bench produce b -n 1 --create -p 3").await;
+    assert!(said.contains("exists with other settings"), "{said}");
     assert_eq!(mqctl.json("topic list").await[0]["partition_count"], 2);
     let said = mqctl.fails(1, "bench produce other -n 1 --create -r 2").await;
     assert!(said.starts_with("mqctl: replication_factor: "), "{said}");

@@ -93,7 +93,7 @@ async fn a_delay_beyond_a_retention_that_was_set_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_records_wait_and_ignored_headers_are_explained() {
     let (mqctl, _broker) = broker_after(&[
-        "topic create t -p 1 -c retention.ms=7d",
+        "topic create t -p 1 -c retention.ms=36500d",
         "produce t a --delay 1h",
         "produce t b --at 2100-01-01T00:00:00Z",
         "produce t c -H mq-deliver-at=4102444800",
@@ -116,7 +116,7 @@ async fn delayed_records_wait_and_ignored_headers_are_explained() {
     };
     crate::mirror::client(&mqctl).await.produce(copy).await.unwrap();
 
-    assert_eq!(mqctl.json("topic describe t").await[0]["configs"]["retention.ms"], "604800000");
+    assert_eq!(mqctl.json("topic describe t").await[0]["configs"]["retention.ms"], "3153600000000");
     assert_eq!(mqctl.ok("consume t --queue g -n 1").await, "d\n");
     let explained = mqctl.json("explain queue t").await;
     assert_fields(
