@@ -18,7 +18,7 @@ pub struct Options {
     pub session_timeout_ms: u32,
     /// The shortest session timeout that a member may ask for, in ms.
     pub session_timeout_ms_min: u32,
-    /// The longest session timeout or rebalance timeout that a member may ask for, in ms.
+    /// The longest session timeout that a member may ask for, in ms.
     pub session_timeout_ms_max: u32,
     /// The rebalance timeout of members that ask for none, in ms.
     pub rebalance_timeout_ms: u32,

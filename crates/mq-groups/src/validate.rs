@@ -11,6 +11,7 @@ use mq_model::groups::{
 };
 use mq_types::name::{check_group_name, check_topic_name};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 const MALFORMED_CLAIM: Error = Error::Internal { what: "the claim of an idempotency key is malformed" };
 
@@ -18,6 +19,8 @@ const MALFORMED_CLAIM: Error = Error::Internal { what: "the claim of an idempote
 const REQUEST_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 255;
 pub(crate) const PATTERN_BYTES_MAX: usize = 1_024;
+/// The longest `max.poll.interval.ms` of a Kafka consumer. A shorter limit would remove a member in the middle of its batch.
+pub(crate) const REBALANCE_TIMEOUT_MS_MAX: u32 = i32::MAX.unsigned_abs();
 /// A join compares each of its protocols with those of all members.
 const PROTOCOLS_MAX: usize = 16;
 
@@ -107,7 +110,7 @@ fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error
         return Ok(()); // a member must outlive a change to a leader with other limits
     }
     check_profile(profile, options)?;
-    check_timeout("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1, options)
+    check_timeout("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1..=REBALANCE_TIMEOUT_MS_MAX)
 }
 
 fn check_self_assigned(request: &SelfAssigned, options: &Options) -> Result<(), Error> {
@@ -155,12 +158,13 @@ fn check_profile(profile: &Profile, options: &Options) -> Result<(), Error> {
     check_text("client_id", &profile.client_id, TEXT_BYTES_MAX)?;
     check_text("address", &profile.address, TEXT_BYTES_MAX)?;
     check_text("rack", &profile.rack, TEXT_BYTES_MAX)?;
-    check_timeout("session_timeout_ms", profile.session_timeout_ms, options.session_timeout_ms_min, options)
+    let allowed_ms = options.session_timeout_ms_min..=options.session_timeout_ms_max;
+    check_timeout("session_timeout_ms", profile.session_timeout_ms, allowed_ms)
 }
 
-fn check_timeout(field: &'static str, ms: u32, shortest_ms: u32, options: &Options) -> Result<(), Error> {
-    let longest_ms = options.session_timeout_ms_max;
-    if ms != 0 && !(shortest_ms..=longest_ms).contains(&ms) {
+fn check_timeout(field: &'static str, ms: u32, allowed_ms: RangeInclusive<u32>) -> Result<(), Error> {
+    if ms != 0 && !allowed_ms.contains(&ms) {
+        let (shortest_ms, longest_ms) = allowed_ms.into_inner();
         let problem = format!("it is {ms}; expected {shortest_ms} to {longest_ms}, or 0 for the default");
         return Err(invalid(field, problem));
     }

@@ -8,7 +8,7 @@ use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::config::GroupConfig;
 use mq_broker::groups::{
-    GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Profile,
+    GroupKind, Heartbeat, HeartbeatReply, HeldPartition, LONG_REBALANCES, Leave, MemberDescription, Profile,
 };
 use mq_kafka_wire::{
     ErrorCode, Uuid, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
@@ -17,8 +17,8 @@ use mq_kafka_wire::{
 // The epochs with which a member leaves.
 pub(super) const LEAVING: i32 = -1;
 const LEAVING_FOR_A_WHILE: i32 = -2;
-/// The longest rebalance timeout that coordinators take. Clients send their `max.poll.interval.ms`, which may be days.
-const REBALANCE_TIMEOUT_MS_MAX: u32 = 3_600_000;
+/// The longest rebalance timeout without [`LONG_REBALANCES`]. Clients send their `max.poll.interval.ms`, which may be days.
+const SHORT_REBALANCE_MS_MAX: u32 = 3_600_000;
 // The protocol that a member uses, in its description.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
@@ -56,6 +56,10 @@ async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatR
     let mut kept =
         kept.unwrap_or(Membership { group: group.clone(), member: member.clone(), ..Default::default() });
     let is_leaving = epoch == LEAVING || epoch == LEAVING_FOR_A_WHILE;
+    let mut rebalance_timeout_ms = u32::try_from(request.rebalance_timeout_ms).unwrap_or(0);
+    if !call.broker.image().has(LONG_REBALANCES) {
+        rebalance_timeout_ms = rebalance_timeout_ms.min(SHORT_REBALANCE_MS_MAX);
+    }
     let heartbeat = Heartbeat {
         group,
         member,
@@ -66,9 +70,7 @@ async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatR
         profile: Profile {
             session_timeout_ms: GroupConfig::SESSION_TIMEOUT_MS,
             rack: request.rack_id.unwrap_or_default(),
-            rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms)
-                .unwrap_or(0)
-                .min(REBALANCE_TIMEOUT_MS_MAX),
+            rebalance_timeout_ms,
             ..call.profile(request.instance_id)
         },
         ..Default::default()

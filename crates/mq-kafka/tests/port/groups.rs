@@ -226,6 +226,12 @@ async fn a_classic_member_and_one_of_kip_848_share_a_group() {
     let members = old.call(&request).await.groups.remove(0).members;
     let types = Vec::from_iter(members.iter().map(|member| (member.member_id.as_str(), member.member_type)));
     assert_eq!(types, [("new", 1), (joined.member_id.as_str(), 0)]);
+
+    let described =
+        running.local().groups().call(Request::Describe(Describe { group: GROUP.to_owned() })).await;
+    let Ok(Reply::Group(described)) = described else { panic!("{described:?}") };
+    let member = described.members.iter().find(|member| member.id == "new").unwrap();
+    assert_eq!(member.profile.rebalance_timeout_ms, i32::MAX.unsigned_abs());
 }
 
 #[tokio::test]

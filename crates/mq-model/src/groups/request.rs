@@ -19,6 +19,9 @@ use std::fmt;
 /// [`Request::LowestPositions`]. Without it, cleanup and the deletion of an AMQP queue do not wait for groups.
 pub const GROUP_POSITIONS: Feature = Feature { name: "keeping records for groups", level: Level::SIXTEENTH };
 
+/// A rebalance timeout of more than an hour, which an older coordinator refuses in a heartbeat.
+pub const LONG_REBALANCES: Feature = Feature { name: "a rebalance of over an hour", level: Level::SIXTEENTH };
+
 impl Request {
     /// The group or transactional id whose coordinator answers the request; `None`: the sender chooses the coordinator.
     pub fn group(&self) -> Option<&str> {

@@ -333,7 +333,7 @@ fn joins_are_validated_and_the_metadata_and_assignments_of_a_group_get_half_of_t
         assert_eq!(groups.call(request).unwrap_err().metadata()["field"], field);
     }
     groups.ok(with(Profile { rebalance_timeout_ms: u32::MAX, ..Profile::default() }));
-    assert_eq!(groups.describe().members[1].profile.rebalance_timeout_ms, 3_600_000);
+    assert_eq!(groups.describe().members[1].profile.rebalance_timeout_ms, i32::MAX.unsigned_abs());
     let large = |member: &str| Join { member: member.to_owned(), ..joining(&"m".repeat(5_000), &["range"]) };
     assert_eq!(
         [groups.says(Request::Join(large("z"))), groups.says(Request::Join(large("y")))],

@@ -17,6 +17,7 @@ use crate::leader::refusals::{
     FULL_RETRY_MS, check_user, fenced, instance_in_use, mismatch, rebalancing, unknown_member,
 };
 use crate::state::group::{Group, MemberState, Phase, member_bytes};
+use crate::validate::REBALANCE_TIMEOUT_MS_MAX;
 use bytes::Bytes;
 use mq_model::api::{Error, RequestId};
 use mq_model::groups::facts::{Assignments, Fact, Member};
@@ -117,7 +118,7 @@ pub(crate) fn joining_member(draft: &Draft, join: &Join, old: Option<&Member>) -
     }
     profile.rebalance_timeout_ms = match profile.rebalance_timeout_ms {
         0 => profile.session_timeout_ms,
-        ms => ms.max(draft.options.session_timeout_ms_min).min(draft.options.session_timeout_ms_max),
+        ms => ms.max(draft.options.session_timeout_ms_min).min(REBALANCE_TIMEOUT_MS_MAX),
     };
     if member.id != join.member {
         member.id.clone_from(&join.member);

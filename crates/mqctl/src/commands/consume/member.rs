@@ -30,7 +30,7 @@ use crate::{
     session::{ErrorWithHint, Session, WAIT_REPORT_DELAY},
 };
 
-/// The longest rebalance timeout that a broker accepts by default.
+/// The longest rebalance timeout that brokers of all levels accept.
 const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const NOT_CLOSED: &str = "mqctl: ended before the last commit; the group may get the last records again";
 
