@@ -76,6 +76,28 @@ impl Import {
         })
     }
 
+    /// Reports as a problem each policy that can delete existing messages.
+    ///
+    /// # Errors
+    /// The client may not set policies.
+    pub fn refuse_deletions<'a>(
+        &'a mut self,
+        session: &'a BrokerSession,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let counting = session.deletions();
+            for Step { place, host, action } in &self.steps {
+                let Action::Policy(name, policy) = action else { continue };
+                let lines = counting.of_policy(host, name, Some(policy)).await?.of_existing();
+                if !lines.is_empty() {
+                    let advice = "To accept that, set this policy first with `mqctl policy set --yes`";
+                    self.report.problem(place, &format!("{}. {advice}", lines.join("; ")));
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Makes the import enforce logins as soon as an administrator has a password. An interrupted import may have got so far.
     pub fn enforce_logins(&mut self, access: &Access) {
         let has_password =

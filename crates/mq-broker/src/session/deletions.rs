@@ -48,16 +48,22 @@ impl Deletions {
     }
 
     /// A sentence for each cause that affects existing records.
+    pub fn of_existing(mut self) -> Vec<String> {
+        self.0.retain(|_, affected| !affected.is_empty());
+        self.all()
+    }
+
+    /// Returns [`Deletions::of_existing`].
     ///
     /// # Errors
-    /// There is such a cause, and the client has not allowed deletions.
-    pub fn confirm(mut self, is_allowed: bool) -> Result<Vec<String>, Error> {
-        self.0.retain(|_, affected| !affected.is_empty());
-        if self.0.is_empty() || is_allowed {
-            return Ok(self.all());
+    /// Existing records are affected, and the client has not allowed deletions.
+    pub fn confirm(self, is_allowed: bool) -> Result<Vec<String>, Error> {
+        let lines = self.of_existing();
+        if lines.is_empty() || is_allowed {
+            return Ok(lines);
         }
         let problem =
-            format_args!("{}. To accept that, set this field, or add --yes in mqctl", self.all().join("; "));
+            format_args!("{}. To accept that, set this field, or add --yes in mqctl", lines.join("; "));
         Err(invalid("allow_deletions", problem))
     }
 
@@ -194,9 +200,10 @@ impl<'a> DeletionCalls<'a> {
         let mut counts = Vec::new();
         for Hazard { cause, affects } in hazards {
             let mut affected = Affected::default();
-            for summary in summaries.iter().filter(|_| !matches!(affects, QueueRecords::Future)) {
+            for summary in &summaries {
                 match summary {
                     Ok(summary) => affected.records_count += count_in_partition(summary, affects, &config),
+                    Err(_) if matches!(affects, QueueRecords::Future) => {}
                     Err(_) => affected.unknown_partitions_count += 1,
                 }
             }

@@ -18,8 +18,11 @@ pub(super) async fn import_definitions(
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let into_host = Some(request.virtual_host).filter(|name| !name.is_empty());
     let options = ImportOptions { into_host, allows_collisions: call.flags.allows_collisions };
-    let import = Import::check(&call.broker, request.file, options).await?;
+    let mut import = Import::check(&call.broker, request.file, options).await?;
     let mut next_step = not_negative("first_step", request.first_step)?;
+    if next_step == 0 {
+        import.refuse_deletions(&call.broker).await?;
+    }
     let step_count = import.steps_count();
 
     let are_losses_accepted = import.report.losses.is_empty() || request.skip_unsupported;

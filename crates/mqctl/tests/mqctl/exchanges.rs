@@ -133,7 +133,16 @@ async fn a_policy_that_can_delete_a_backlog_needs_consent() {
     needs_consent(short, 4).await;
     needs_consent(r#"policy set brief ^events {"max-age":"1h"}"#, 3).await;
     assert!(mqctl.says(&format!("{short} --dry-run")).await.contains("up to 4"));
+    let import = async |limit: u32| {
+        let policy =
+            json!({"vhost": "/", "name": "short", "pattern": "^orders", "definition": {"max-length": limit}});
+        mqctl.run_with_input("definitions import -", json!({"policies": [policy]}).to_string()).await
+    };
+    let refused = import(1).await;
+    let (code, _, said) = outcome(&refused);
+    assert!(code == 1 && said.contains("up to 4") && said.contains("policy set --yes"), "{said}");
     assert_eq!(mqctl.json("policy list").await, json!([]));
+    assert_eq!(outcome(&import(5).await).0, 0);
 
     // The lower limit applies only when the policy with the higher priority is gone.
     mqctl.says(r#"policy set long ^orders {"max-length":100} --priority 1"#).await;

@@ -116,7 +116,9 @@ async fn check(session: &BrokerSession, path: &Path, text: &str) -> anyhow::Resu
     if is_json(text) {
         // As in RabbitMQ, definitions that are loaded at startup replace the users of the same names.
         let options = ImportOptions { into_host: None, allows_collisions: true };
-        return Ok(Import::check(session, text.to_owned().into(), options).await?);
+        let mut import = Import::check(session, text.to_owned().into(), options).await?;
+        import.refuse_deletions(session).await?;
+        return Ok(import);
     }
     let file = StateFile::parse(text.as_bytes()).map_err(|problem| anyhow!(problem))?;
     let passwords = file.read_passwords(path).map_err(|problems| anyhow!(summary(&problems)))?;
