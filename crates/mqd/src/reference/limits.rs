@@ -175,13 +175,13 @@ fn of_rocketmq(Config { rocketmq, .. }: &Config) -> Vec<Row> {
     ]
 }
 
-fn of_zeromq() -> Vec<Row> {
+fn of_zeromq(Config { limits, .. }: &Config) -> Vec<Row> {
     let subscriptions = Bytes(mq_zmtp::PREFIX_LIMITS.share_bytes as u64);
     vec![
         (
             "message size",
-            Bytes(TopicConfig::default().max_message_bytes),
-            "max.message.bytes",
+            Bytes(limits.request_bytes_max),
+            "limits.request_bytes_max",
             None,
             "ZMQ_MAXMSGSIZE",
         ),
@@ -196,7 +196,7 @@ fn tables() -> [(&'static str, Vec<Row>); 4] {
         ("Kafka", [of_kafka(&config), of_kafka_groups(&config)].concat()),
         ("RabbitMQ", of_rabbitmq(&config)),
         ("RocketMQ", of_rocketmq(&config)),
-        ("ZeroMQ", of_zeromq()),
+        ("ZeroMQ", of_zeromq(&config)),
     ]
 }
 
