@@ -178,13 +178,7 @@ fn of_rocketmq(Config { rocketmq, .. }: &Config) -> Vec<Row> {
 fn of_zeromq(Config { limits, .. }: &Config) -> Vec<Row> {
     let subscriptions = Bytes(mq_zmtp::PREFIX_LIMITS.share_bytes as u64);
     vec![
-        (
-            "message size",
-            Bytes(limits.request_bytes_max),
-            "limits.request_bytes_max",
-            None,
-            "ZMQ_MAXMSGSIZE",
-        ),
+        ("message size", Bytes(limits.request_bytes_max), "limits.request_bytes_max", None, "ZMQ_MAXMSGSIZE"),
         ("frames per message", Count(mq_zmtp::frames::FRAMES_MAX_COUNT as u64), "", None, ""),
         ("subscriptions per socket, with 64 bytes of overhead each", subscriptions, "", None, ""),
     ]
