@@ -6,9 +6,11 @@
 
 use bytes::Bytes;
 use mq_proto::v1;
-use serde::de::{Error, IgnoredAny};
+use serde::de::value::SeqAccessDeserializer;
+use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
+use std::fmt;
 
 use crate::time::{timestamp_ms, timestamp_of_ms};
 
@@ -120,7 +122,7 @@ struct JsonRecord {
     #[serde(default, deserialize_with = "text_or_json")]
     value: Option<Option<String>>,
     value_hex: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list_or_object")]
     headers: Vec<JsonHeader>,
     /// The topic that the record was copied from. The caller names the target.
     topic: Option<IgnoredAny>,
@@ -135,6 +137,37 @@ struct JsonHeader {
     #[serde(default, deserialize_with = "text_or_json")]
     value: Option<Option<String>>,
     value_hex: Option<String>,
+}
+
+/// A header's value in an object of headers.
+#[derive(Deserialize)]
+struct HeaderValue(#[serde(deserialize_with = "text_or_json")] Option<Option<String>>);
+
+/// Reads the members of an object in their order, and keeps repeated names, as a list of headers does.
+struct HeadersVisitor;
+
+impl<'de> Visitor<'de> for HeadersVisitor {
+    type Value = Vec<JsonHeader>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"headers, such as {"type":"paid"} or [{"key":"type","value":"paid"}]"#)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Vec<JsonHeader>, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Vec<JsonHeader>, A::Error> {
+        let mut headers = Vec::new();
+        while let Some((key, HeaderValue(value))) = object.next_entry()? {
+            headers.push(JsonHeader { key, value, value_hex: None });
+        }
+        Ok(headers)
+    }
+}
+
+fn list_or_object<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<JsonHeader>, D::Error> {
+    field.deserialize_any(HeadersVisitor)
 }
 
 impl Line {

@@ -140,6 +140,15 @@ fn json_tells_null_from_empty_and_text_from_bytes() {
 }
 
 #[test]
+fn json_headers_may_be_an_object_whose_order_and_repeated_names_are_kept() {
+    let read =
+        json(r#"{"value":"v","headers":{"z":"1","a":null,"z":2.50,"key":{"b":true}}}"#).expect("a record");
+    let headers = read[0].headers.iter().map(|header| (&header.key[..], header.value.as_deref()));
+    let expected = [("z", Some("1")), ("a", None), ("z", Some("2.50")), ("key", Some(r#"{"b":true}"#))];
+    assert_eq!(Vec::from_iter(headers), expected.map(|(key, value)| (key, value.map(str::as_bytes))));
+}
+
+#[test]
 fn incomplete_or_ambiguous_json_is_refused() {
     for (input, why) in [
         (r#"{"key":"k"}"#, "no \"value\""),
@@ -149,6 +158,7 @@ fn incomplete_or_ambiguous_json_is_refused() {
         (r#"{"value_hex":"0g"}"#, "hexadecimal"),
         (r#"{"value":"v","partition":-1}"#, "-1 is not a partition"),
         (r#"{"value":"v","headers":[{"key":"a"}]}"#, "a header has no"),
+        (r#"{"value":"v","headers":"a=1"}"#, "expected headers, such as"),
         (r#"{"value_hex":5}"#, "expected a string"),
         ("{\n\"value\":\"v\"}", "one JSON object a line"),
         ("a line of text", "one JSON object a line"),
