@@ -114,6 +114,11 @@ impl Hash {
         digest::digest(self.algorithm().digest_algorithm(), bytes).as_ref().to_vec()
     }
 
+    /// A hash of secret bytes that makes guessing them as slow as guessing a stored password.
+    pub fn of_secret(self, secret: &[u8], salt: &[u8]) -> Vec<u8> {
+        self.derive(&Password(secret.to_vec()), salt, ITERATIONS).stored_key
+    }
+
     pub(crate) fn keys(self, password: &PasswordKeys) -> &ScramKeys {
         match self {
             Hash::Sha256 => &password.sha256,

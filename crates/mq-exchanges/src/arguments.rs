@@ -263,7 +263,7 @@ fn shown(value: Option<&Value>) -> String {
 }
 
 /// The arguments of a binding in one form for all clients, so that an equal binding has equal bytes.
-pub(crate) fn canonical(arguments: &Table) -> bytes::Bytes {
+pub fn canonical(arguments: &Table) -> bytes::Bytes {
     let widened = |value: &Value| value.as_i64().map_or_else(|| value.clone(), Value::I64);
     let sorted = BTreeMap::from_iter(arguments.0.iter().map(|(name, value)| (name.clone(), widened(value))));
     if sorted.is_empty() { bytes::Bytes::new() } else { Table(sorted.into_iter().collect()).to_bytes() }

@@ -31,7 +31,7 @@ mod taking;
 
 pub use access::Via;
 pub use administration::{Administration, check_policy};
-pub use arguments::QueueDeclaration;
+pub use arguments::{QueueDeclaration, canonical};
 pub use exchanges::{Destination, check_binding, has_exchange_type};
 pub use host::{AmqpQueue, Counts, Declared, VirtualHost};
 pub use inspection::{Inspector, TracedMessage, arguments_text};

@@ -4,7 +4,7 @@
 //! import that was cut short can be repeated.
 //!
 //! Reading order: `file` (its items and their places), `report`, `plan` with `plan_topology` and `plan_users` (the check),
-//! `namesakes`, `steps`, `export`. `state` turns a state file into the same report and steps.
+//! `namesakes`, `unlisted`, `steps`, `export`. `state` turns a state file into the same report and steps.
 
 mod export;
 mod file;
@@ -15,9 +15,10 @@ mod plan_users;
 mod report;
 mod state;
 mod steps;
+mod unlisted;
 
 pub use report::Report;
-pub use state::export_state;
+pub use state::{Scope, StateOptions, export_state};
 
 use bytes::Bytes;
 use file::Place;
@@ -45,6 +46,9 @@ pub struct ImportOptions {
     pub into_host: Option<String>,
     /// Whether users are merged with existing users of the same name, and queues are attached to existing topics.
     pub allows_collisions: bool,
+    /// Whether a broker loads the file from its own configuration. The permissions of the file's users are then complete,
+    /// the objects that it lacks are reported, and `guest` is imported like any other user.
+    pub is_startup: bool,
 }
 
 /// A file of definitions that was checked against the cluster.

@@ -1,4 +1,4 @@
-//! The syntax of a state file, which declares topics, queues, roles, users, ACLs and quotas in TOML.
+//! The syntax of a state file, which declares topic defaults, topics, queues, roles, users, ACLs and quotas in TOML.
 //!
 //! A file only refers to passwords. The program that opens the file reads them, so a client cannot make a broker read its
 //! own files or variables. The meaning of a file is in `mq-management`.
@@ -17,10 +17,12 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// More than this is not read of a password file.
 const PASSWORD_FILE_BYTES_MAX: u64 = 8 << 10;
 
-/// A parsed file. An optional key that is absent leaves its property as it is.
+/// A parsed file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StateFile {
+    /// The cluster's defaults for the configs of topics.
+    pub topic_defaults: Option<Spanned<Configs>>,
     /// The tables `[[topics]]`.
     pub topics: Vec<Topic>,
     /// The tables `[[queues]]`.
@@ -48,7 +50,8 @@ pub struct Topic {
     /// The number of replicas of each partition.
     pub replication_factor: Option<Spanned<u32>>,
     /// All configs that are set on the topic.
-    pub configs: Option<Configs>,
+    #[serde(default)]
+    pub configs: Configs,
 }
 
 /// A queue on a topic.
@@ -60,7 +63,8 @@ pub struct Queue {
     /// The name of the queue's group.
     pub group: Spanned<String>,
     /// All configs that are set on the queue.
-    pub configs: Option<Configs>,
+    #[serde(default)]
+    pub configs: Configs,
 }
 
 /// A role that is not built in.
@@ -82,8 +86,9 @@ pub struct User {
     /// The environment variable with the password.
     pub password_env: Option<Spanned<String>>,
     /// All roles of the user.
-    pub roles: Option<Vec<Spanned<String>>>,
-    /// The user's own quota. An empty table removes it.
+    #[serde(default)]
+    pub roles: Vec<Spanned<String>>,
+    /// The user's own quota. An empty table means none.
     pub quota: Option<Spanned<Quota>>,
     /// Whether the name is only a principal of Kafka's ACLs and quotas, and not an account.
     #[serde(default)]

@@ -240,7 +240,7 @@ codes! {
     /// The standby's lag exceeds two of the primary's backup intervals plus one minute. Run `mqctl standby status` here, and
     /// `mqctl backup status` on the primary.
     StandbyLagging = "STANDBY_LAGGING";
-    /// The broker could not apply `cluster.state_file` at startup, and serves without its changes. The message gives the
+    /// The broker did not apply `cluster.state_file` at startup, and serves without its changes. The message gives the
     /// reason. Correct the file or apply it with `mqctl apply`; the finding clears when the broker restarts.
     StateFileNotApplied = "STATE_FILE_NOT_APPLIED";
     /// A kind of stored state has reached its share of the broker's memory, so it grows no further. Requests that would add

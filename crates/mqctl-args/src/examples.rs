@@ -26,7 +26,8 @@ Examples:
 Input format: %v value, %k key, %p partition, %h headers (a=1,b=2), %d timestamp (as TIME in consume -o), each up to \
 the text after it; \\n \\r \\t \\\\ \\0 \\xHH as in C. json: one object per line, with \
 \"value\" and, optionally, \"key\", \"headers\", \"timestamp_ms\" and \"partition\". A line with \"topic\" or \"offset\" is a \
-copy, which is partitioned by its key unless -p or --keep-partitions is given.";
+copy, which is partitioned by its key unless -p or --keep-partitions is given. Headers are an object, such as \
+{\"a\":\"1\"}, or a list as consume prints it.";
 
 pub(crate) const CONSUME: &str = "\
 Examples:
@@ -169,7 +170,7 @@ Examples:
   echo hello | mqctl produce orders
   mqctl consume orders -o start:end -f '%p/%o %v\\n'
 
-Exit codes: 0 done, 1 an error, 2 a usage error, 10 not healthy.";
+Exit codes: 0 done, 1 an error, 2 a usage error, 3 or 4 a difference in apply --check, 10 not healthy.";
 
 pub(crate) const VERSION: &str = "\
 Examples:
@@ -413,10 +414,11 @@ pub(crate) const APPLY: &str = "\
 Examples:
   mqctl apply cluster.toml --dry-run
   mqctl apply cluster.toml
-  mqctl apply cluster.toml --yes -o json
+  mqctl apply cluster.toml --prune --yes -o json
+  mqctl apply cluster.toml --check
 
-Nothing changes unless the whole file is valid. Objects that are not in the file are kept. A change that can delete \
-records, such as a shorter retention, needs confirmation.";
+Nothing changes unless the whole file is valid. Each entry is complete: the roles, ACLs, quota and configs that it lacks \
+are removed. Objects that are not in the file are reported and kept. A change that can delete records, such as a shorter retention, needs confirmation.";
 
 pub(crate) const EXPORT: &str = "\
 Examples:

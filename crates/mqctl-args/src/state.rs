@@ -15,6 +15,12 @@ pub struct Apply {
     /// Only check the file, and print how it differs from the cluster
     #[arg(long)]
     pub dry_run: bool,
+    /// As --dry-run, but exit with 3 if the file requires changes, and with 4 if it only lacks some objects
+    #[arg(long)]
+    pub check: bool,
+    /// Also delete the users and ACLs that the file lacks
+    #[arg(long)]
+    pub prune: bool,
     /// Do not ask before changes that can delete records
     #[arg(short, long)]
     pub yes: bool,

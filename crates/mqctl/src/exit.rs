@@ -1,4 +1,4 @@
-//! The exit codes of the program: 0 success, 1 an error, 2 a usage error, 10 not healthy.
+//! The exit codes of the program: 0 success, 1 an error, 2 a usage error, 3 and 4 a difference from a state file, 10 not healthy.
 
 use std::process::ExitCode;
 
@@ -11,6 +11,10 @@ pub enum Exit {
     Error,
     /// The arguments are invalid or contradict each other.
     Usage,
+    /// The cluster needs changes to match a state file.
+    Differs,
+    /// The cluster matches the entries of a state file, but has further objects.
+    HasUnlisted,
     /// The broker or the cluster is not healthy.
     Unhealthy,
 }
@@ -51,6 +55,8 @@ impl From<Exit> for ExitCode {
             Exit::Ok => 0,
             Exit::Error => 1,
             Exit::Usage => 2,
+            Exit::Differs => 3,
+            Exit::HasUnlisted => 4,
             Exit::Unhealthy => 10,
         })
     }

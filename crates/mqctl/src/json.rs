@@ -292,6 +292,8 @@ pub struct Applied {
     /// False after a dry run, and if the file has problems.
     pub applied: bool,
     pub changes: Vec<String>,
+    /// The objects that the file lacks, and that are kept.
+    pub unlisted: Vec<String>,
     /// The changes that can delete records.
     pub deletions: Vec<String>,
     pub problems: Vec<String>,

@@ -2,6 +2,7 @@
 //!
 //! Every broker of a cluster may do this at the same time, and any may be killed midway. So each step can be repeated.
 
+mod declaration;
 mod first_user;
 mod state_file;
 

@@ -1519,6 +1519,7 @@ type ApplyStateRequest struct {
 	Passwords      map[string]string      `protobuf:"bytes,2,rep,name=passwords,proto3" json:"passwords,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by user, for each with password_file or password_env; the broker reads neither
 	AllowDeletions bool                   `protobuf:"varint,3,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"`                                          // also make the changes that can delete records
 	ValidateOnly   bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	Prune          bool                   `protobuf:"varint,5,opt,name=prune,proto3" json:"prune,omitempty"` // also delete the users and rules that the file lacks
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1581,14 +1582,22 @@ func (x *ApplyStateRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *ApplyStateRequest) GetPrune() bool {
+	if x != nil {
+		return x.Prune
+	}
+	return false
+}
+
 // Nothing is changed if there are problems, or deletions that the request has not allowed.
 type ApplyStateResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Problems           []string               `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty"`   // what is wrong with the file or contradicts the cluster, each with its line
 	Deletions          []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // the changes that can delete records, each with its line
-	Changes            []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`     // all differences between the file and the cluster, before this call
+	Changes            []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`     // all changes that the file requires, before this call
 	Notes              []string               `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	RemainingStepCount int32                  `protobuf:"varint,5,opt,name=remaining_step_count,json=remainingStepCount,proto3" json:"remaining_step_count,omitempty"` // after this call
+	Unlisted           []string               `protobuf:"bytes,6,rep,name=unlisted,proto3" json:"unlisted,omitempty"`                                                  // the objects that the file lacks, and that are kept
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1656,6 +1665,13 @@ func (x *ApplyStateResponse) GetRemainingStepCount() int32 {
 		return x.RemainingStepCount
 	}
 	return 0
+}
+
+func (x *ApplyStateResponse) GetUnlisted() []string {
+	if x != nil {
+		return x.Unlisted
+	}
+	return nil
 }
 
 type ExportStateRequest struct {
@@ -1851,21 +1867,23 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
 	"\x14AlterConfigsResponse\x12'\n" +
 	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\x12\x1c\n" +
-	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\xfa\x01\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\x90\x02\n" +
 	"\x11ApplyStateRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\fR\x04file\x12E\n" +
 	"\tpasswords\x18\x02 \x03(\v2'.mq.v1.ApplyStateRequest.PasswordsEntryR\tpasswords\x12'\n" +
 	"\x0fallow_deletions\x18\x03 \x01(\bR\x0eallowDeletions\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x1a<\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12\x14\n" +
+	"\x05prune\x18\x05 \x01(\bR\x05prune\x1a<\n" +
 	"\x0ePasswordsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x01\n" +
 	"\x12ApplyStateResponse\x12\x1a\n" +
 	"\bproblems\x18\x01 \x03(\tR\bproblems\x12\x1c\n" +
 	"\tdeletions\x18\x02 \x03(\tR\tdeletions\x12\x18\n" +
 	"\achanges\x18\x03 \x03(\tR\achanges\x12\x14\n" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\x120\n" +
-	"\x14remaining_step_count\x18\x05 \x01(\x05R\x12remainingStepCount\"\x14\n" +
+	"\x14remaining_step_count\x18\x05 \x01(\x05R\x12remainingStepCount\x12\x1a\n" +
+	"\bunlisted\x18\x06 \x03(\tR\bunlisted\"\x14\n" +
 	"\x12ExportStateRequest\")\n" +
 	"\x13ExportStateResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file*\xaa\x01\n" +

@@ -76,11 +76,12 @@ type AdminServiceClient interface {
 	// Needs: alter-configs topic.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
-	// remaining_step_count is 0. No topic, queue, role, user or rule is ever deleted.
+	// remaining_step_count is 0. Each entry is complete, and so are the rules of each principal that the file names.
+	// No topic, queue or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error)
-	// Returns the topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// Returns the topic defaults, topics, queues, roles, users, rules and quotas as a state file, without passwords.
 	// For: operators.
 	// Needs: an administrator.
 	ExportState(ctx context.Context, in *ExportStateRequest, opts ...grpc.CallOption) (*ExportStateResponse, error)
@@ -248,11 +249,12 @@ type AdminServiceServer interface {
 	// Needs: alter-configs topic.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
-	// remaining_step_count is 0. No topic, queue, role, user or rule is ever deleted.
+	// remaining_step_count is 0. Each entry is complete, and so are the rules of each principal that the file names.
+	// No topic, queue or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error)
-	// Returns the topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// Returns the topic defaults, topics, queues, roles, users, rules and quotas as a state file, without passwords.
 	// For: operators.
 	// Needs: an administrator.
 	ExportState(context.Context, *ExportStateRequest) (*ExportStateResponse, error)

@@ -3,7 +3,7 @@
 use super::{PASSWORD, STATE, has_access, local, run, try_local, write};
 use mq_tests::process::{Mqd, scratch};
 
-const MATCHES: &str = "the cluster matches the file\n";
+pub(super) const MATCHES: &str = "the cluster matches the file\n";
 
 pub(super) fn try_apply(mqd: &Mqd, contents: impl AsRef<[u8]>, flags: &str) -> (i32, String) {
     let directory = scratch();
@@ -51,7 +51,7 @@ fn nothing_is_deleted_and_a_change_that_can_delete_records_needs_confirmation() 
     let mqd = Mqd::fresh(&[]);
     apply(&mqd, STATE, "");
     let exported = local(&mqd, "export");
-    assert_eq!(apply(&mqd, "[[topics]]\nname = 'orders'\n[[users]]\nname = 'billing'", ""), MATCHES);
+    assert!(apply(&mqd, "", "").contains("made 0 changes"));
 
     let (topic, queue) = ("[[topics]]\nname = 'orders'", "[[queues]]\ntopic = 'orders'\ngroup = 'mailers'");
     for (item, configs, reason) in [
@@ -130,7 +130,7 @@ fn an_administrator_can_replace_its_own_password_and_leaves_no_queue_dependent_o
     let file = write(
         directory.path(),
         "state.toml",
-        format!("[[users]]\nname = 'admin'\npassword_env = 'SECRET'\n{STATE}"),
+        format!("[[users]]\nname = 'admin'\nroles = ['admin']\npassword_env = 'SECRET'\n{STATE}"),
     );
     let arguments = ["--brokers", &mqd.grpc.to_string(), "--user", "admin", "apply", file.to_str().unwrap()];
     let ran = run(arguments, "the old password");

@@ -6,9 +6,9 @@ use mq_tests::process::{Mqd, scratch};
 use std::path::Path;
 
 const INITIAL_PASSWORD: &str = "MQ__SECURITY__INITIAL_PASSWORD";
-const STATE_FILE: &str = "MQ__CLUSTER__STATE_FILE";
+pub(super) const STATE_FILE: &str = "MQ__CLUSTER__STATE_FILE";
 
-fn start(directory: &Path, environment: &[(&str, &str)]) -> Mqd {
+pub(super) fn start(directory: &Path, environment: &[(&str, &str)]) -> Mqd {
     let mut mqd = Mqd::spawn_with(&directory.join("data"), environment);
     mqd.ready_line();
     mqd
@@ -55,7 +55,7 @@ fn an_existing_cluster_and_the_older_key_keep_their_mode_and_warn() {
 }
 
 #[test]
-fn three_brokers_apply_a_file_together_and_an_old_file_undoes_no_later_change() {
+fn three_brokers_apply_a_file_together() {
     let directory = scratch();
     let file = write(directory.path(), "state.toml", STATE);
     let mut cluster = Cluster::of(directory.path(), 3);
@@ -68,24 +68,6 @@ fn three_brokers_apply_a_file_together_and_an_old_file_undoes_no_later_change() 
         assert!(!local(mqd, "cluster health").contains("STATE_FILE_NOT_APPLIED"));
     }
     assert_eq!(super::apply::apply(cluster.process(0), STATE, "--dry-run"), "the cluster matches the file\n");
-
-    let mut restart_with = |contents: &str| {
-        write(directory.path(), "state.toml", contents);
-        cluster.stop(0);
-        cluster.start_all();
-        let exported = local(cluster.process(0), "export");
-        if exported.contains("\"added\"") && exported.contains("\"billing\"") {
-            local(cluster.process(0), "acl remove deny billing write topic:orders.dead");
-            local(cluster.process(0), "user delete billing --yes");
-        }
-        exported
-    };
-    let newer = format!("{}[[topics]]\nname = 'added'", STATE.replace("30d", "60d"));
-    assert!(restart_with(&newer).contains("\"added\""));
-    for old in [STATE, &newer.replace('\n', "\r\n")] {
-        let exported = restart_with(old);
-        assert!(exported.contains("5184000000") && !exported.contains("billing"), "{exported}");
-    }
 }
 
 #[test]

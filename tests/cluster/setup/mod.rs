@@ -2,7 +2,9 @@
 
 mod apply;
 mod changes;
+mod complete_entries;
 mod first_start;
+mod restarts;
 mod round_trip;
 
 use mq_tests::process::{Mqd, program};

@@ -109,11 +109,20 @@ impl Affected {
 pub struct DeletionCalls<'a> {
     client: &'a BrokerSession,
     census: Census,
+    /// The topic defaults that are in force when a topic changes, if they differ from the present ones.
+    defaults: Option<Arc<Configs>>,
 }
 
 impl<'a> DeletionCalls<'a> {
     pub(super) fn new(client: &'a BrokerSession) -> DeletionCalls<'a> {
-        DeletionCalls { client, census: Census::begin(client) }
+        DeletionCalls { client, census: Census::begin(client), defaults: None }
+    }
+
+    /// Judges later changes of topics as following this change of the defaults. A topic that unsets a config gets the new
+    /// default, which neither change reveals by itself.
+    pub fn assume_defaults(&mut self, set: &Configs, unset: &[String]) {
+        let present = self.client.node().images.current().topic_defaults();
+        self.defaults = Some(Arc::new(changed(&present, set, unset)));
     }
 
     /// For a change of a topic's configs.
@@ -128,7 +137,8 @@ impl<'a> DeletionCalls<'a> {
         if TopicConfig::check_tiering("set", &topic.configs, &configs).is_err() {
             return Ok(deletions);
         }
-        for hazard in hazards::of_topic(&topic, &Topic { configs, ..Topic::clone(&topic) }) {
+        let defaults = Arc::clone(self.defaults.as_ref().unwrap_or(&topic.defaults));
+        for hazard in hazards::of_topic(&topic, &Topic { configs, defaults, ..Topic::clone(&topic) }) {
             deletions.add(hazard.cause, &self.count_in_topic(&topic, hazard.affects).await);
         }
         Ok(deletions)

@@ -79,10 +79,17 @@ impl QueueCalls<'_> {
         unset: Vec<String>,
     ) -> Result<ResolvedQueue, Error> {
         self.authorize_operator((AlterConfigs, topic), (Alter, group))?;
-        if let Ok(queue) = self.client.topic(topic).and_then(|topic| ResolvedQueue::of(&topic, group)) {
-            self.client.count_if_error(check_start(&queue, &set))?;
-        }
+        self.check_start(topic, group, &set)?;
         self.alter_queue(topic, group, Configure { set, unset, ..Configure::default() }).await
+    }
+
+    /// # Errors
+    /// The queue exists with another `start` than these configs name.
+    pub fn check_start(self, topic: &str, group: &str, set: &BTreeMap<String, String>) -> Result<(), Error> {
+        match self.client.topic(topic).and_then(|topic| ResolvedQueue::of(&topic, group)) {
+            Ok(queue) => self.client.count_if_error(check_start(&queue, set)),
+            Err(_) => Ok(()),
+        }
     }
 
     /// The same as [`QueueCalls::configure`], for a queue from a state file. Like an imported queue, it does not depend on the

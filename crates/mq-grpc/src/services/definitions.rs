@@ -5,7 +5,7 @@ use crate::services::group::budget::within_budget;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
 use mq_broker::api::invalid;
-use mq_management::definitions::{self, Import, ImportOptions};
+use mq_management::definitions::{self, Import, ImportOptions, Scope, StateOptions};
 use mq_proto::v1;
 
 /// The memory that an export reserves before its size is known, in bytes.
@@ -17,7 +17,8 @@ pub(super) async fn import_definitions(
 ) -> Answer<v1::ImportDefinitionsResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let into_host = Some(request.virtual_host).filter(|name| !name.is_empty());
-    let options = ImportOptions { into_host, allows_collisions: call.flags.allows_collisions };
+    let options =
+        ImportOptions { into_host, allows_collisions: call.flags.allows_collisions, is_startup: false };
     let mut import = Import::check(&call.broker, request.file, options).await?;
     let mut next_step = not_negative("first_step", request.first_step)?;
     if next_step == 0 {
@@ -62,8 +63,12 @@ pub(super) async fn apply_state(
     request: v1::ApplyStateRequest,
 ) -> Answer<v1::ApplyStateResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let import =
-        Import::check_state(&call.broker, request.file, request.passwords.into_iter().collect()).await?;
+    let options = StateOptions {
+        passwords: request.passwords.into_iter().collect(),
+        scope: if request.prune { Scope::Prune } else { Scope::Entries },
+        accepts_weak_passwords: false,
+    };
+    let import = Import::check_state(&call.broker, request.file, options).await?;
     let are_deletions_allowed = import.report.losses.is_empty() || request.allow_deletions;
     let may_apply = import.report.problems.is_empty() && are_deletions_allowed && !request.validate_only;
     let done_count = if may_apply { import.apply_for_a_while(&call.broker, 0).await? } else { 0 };
@@ -74,6 +79,7 @@ pub(super) async fn apply_state(
     response.deletions = import.report.losses;
     response.changes = import.report.changes;
     response.notes = import.report.notes;
+    response.unlisted = import.report.unlisted;
     Ok(response)
 }
 

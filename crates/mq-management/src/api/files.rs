@@ -20,6 +20,7 @@ pub(super) async fn import(call: &Call<'_>, host: Option<&str>) -> Outcome {
     let options = ImportOptions {
         into_host: host.map(str::to_owned),
         allows_collisions: call.has_flag("allow-collisions"),
+        is_startup: false,
     };
     let import = Import::check(call.session, call.request.body.clone(), options).await?;
     let report = &import.report;

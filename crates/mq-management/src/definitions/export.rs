@@ -95,7 +95,7 @@ fn write_topology(file: &mut Writer, hosts: &[(&str, &Host)]) {
     file.section("bindings", &mut bindings);
 }
 
-fn is_lasting(host: &Host, binding: &Binding) -> bool {
+pub(super) fn is_lasting(host: &Host, binding: &Binding) -> bool {
     binding.is_to_exchange || host.queues.get(&binding.destination).is_some_and(|queue| queue.owner.is_none())
 }
 

@@ -6,6 +6,7 @@ use super::plan_topology::TopologyPlan;
 use super::plan_users::UsersPlan;
 use super::report::Report;
 use super::steps::{Action, Step};
+use super::unlisted;
 use crate::fields::Fields;
 use mq_broker::BrokerSession;
 use mq_broker::amqp::stored;
@@ -45,6 +46,8 @@ pub(super) struct Plan {
     pub(super) report: Report,
     pub(super) steps: Vec<Step>,
     allows_collisions: bool,
+    /// [`ImportOptions::is_startup`].
+    pub(super) is_startup: bool,
     /// The section, the virtual host and the name of each item that has a name.
     named: BTreeSet<(&'static str, String, String)>,
 }
@@ -102,9 +105,9 @@ impl Plan {
 pub(super) fn plan(
     session: &BrokerSession,
     bytes: &[u8],
-    ImportOptions { into_host, allows_collisions }: ImportOptions,
+    ImportOptions { into_host, allows_collisions, is_startup }: ImportOptions,
 ) -> Result<(Vec<Step>, Report), Error> {
-    let mut plan = Plan { allows_collisions, ..Plan::default() };
+    let mut plan = Plan { allows_collisions, is_startup, ..Plan::default() };
     let text = mq_types::text::decode(bytes).map_err(|error| error.to_string());
     match text.as_deref().map_err(String::clone).and_then(File::parse) {
         Ok(file) => check_file(&mut plan, session, &file, into_host)?,
@@ -140,6 +143,9 @@ fn check_file(
         let host = topology.host_of(plan, fields)?;
         users.permission(plan, place, &host, fields)
     });
+    if plan.is_startup {
+        users.revoke_other_permissions(plan);
+    }
 
     plan.check_section(file, "policies", &mut |plan, place, fields| topology.policy(plan, place, fields));
     plan.check_section(file, "exchanges", &mut |plan, place, fields| topology.exchange(plan, place, fields));
@@ -149,6 +155,9 @@ fn check_file(
     plan.check_section(file, "global_parameters", &mut global_parameter);
 
     remark_on_delivery_limits(plan, file);
+    if plan.is_startup {
+        unlisted::report(plan, session);
+    }
 
     for error in [users.check_room().err(), topology.check_room().err()].into_iter().flatten() {
         plan.report.problem(&"the file", &error);

@@ -3,19 +3,23 @@
 use super::file::Place;
 use super::namesakes::{Identity, identify, subjects_by_common_name};
 use super::plan::{Plan, Problem};
-use super::steps::Action;
+use super::steps::{Action, Step};
 use crate::fields::Fields;
 use crate::topic_permissions::read_topic_permission;
 use crate::users::{NewPassword, read_hash, read_password, read_permission};
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, PasswordKeys, PutUser};
+use mq_broker::access::{
+    ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, PasswordKeys, PutUser, SetPermission,
+    SetTopicPermission,
+};
 use mq_broker::amqp::RABBITMQ_ACCESS;
 use mq_broker::api::Error;
 use mq_broker::auth::InvalidHash;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine.
+/// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine, but its
+/// image from anywhere, so the clients of a service that loads definitions at startup rely on it.
 const GUEST: &str = "guest";
 const KNOWN_TAGS: [&str; 5] = [ADMINISTRATOR_TAG, "impersonator", "management", "monitoring", "policymaker"];
 pub(super) const NOT_ENFORCED: &str =
@@ -66,7 +70,10 @@ impl<'a> UsersPlan<'a> {
         let tags = fields.tags()?;
         let is_unusable = matches!(read_hash(fields)?, Some(Err(InvalidHash::UnknownAlgorithm)));
         let password = if is_unusable { None } else { read_password(fields)? };
-        if name == GUEST && has_password(fields, password.as_ref(), GUEST) {
+        let is_guest = name == GUEST && has_password(fields, password.as_ref(), GUEST);
+        if is_guest && plan.is_startup {
+            plan.report.note(place, &"its password is well known, and is accepted from any host");
+        } else if is_guest {
             let why = "left out with its permissions: its password is well known, and mq would accept it from any host";
             plan.report.note(place, &why);
             self.left_out.insert(name.to_owned());
@@ -156,7 +163,7 @@ impl<'a> UsersPlan<'a> {
     ) -> Result<(), Problem> {
         let user = fields.required_text("user")?;
         let permission = read_topic_permission(host, fields)?;
-        plan.check_once(place, host, &format!("{user}\0{}", permission.exchange))?;
+        plan.check_once(place, host, &topic_permission_name(user, &permission.exchange))?;
         let Some(access) = self.access_for(plan, place, user)? else { return Ok(()) };
 
         let allows_all = |pattern: &str| matches!(pattern, ".*" | "^.*" | "^.*$");
@@ -233,6 +240,40 @@ impl<'a> UsersPlan<'a> {
         Ok(())
     }
 
+    /// Removes the permissions that the file lacks, for the users that it declares. Topic permissions only restrict, so they
+    /// are removed last.
+    pub(super) fn revoke_other_permissions(&self, plan: &mut Plan) {
+        let Some(access) = &self.access else { return };
+        let declared = Vec::from_iter(access.users.iter().filter(|(name, _)| plan.has("users", "", name)));
+        let revoke = |plan: &mut Plan, section, change: Change| {
+            let place = Place::of_file(section);
+            plan.report.note(&section, &change);
+            plan.steps.push(Step { place, host: String::new(), action: Action::Access(change) });
+        };
+
+        for &(name, user) in &declared {
+            for host in user.permissions.keys() {
+                if !plan.has("permissions", host, name) {
+                    let set = SetPermission { user: name.clone(), host: host.clone(), permission: None };
+                    revoke(plan, "permissions", Change::SetPermission(set.into()));
+                }
+            }
+        }
+        for &(name, user) in &declared {
+            for permission in &user.topic_permissions {
+                let item_name = topic_permission_name(name, &permission.exchange);
+                if !plan.has("topic_permissions", &permission.host, &item_name) {
+                    let set = SetTopicPermission {
+                        user: name.clone(),
+                        permission: permission.clone(),
+                        remove: true,
+                    };
+                    revoke(plan, "topic_permissions", Change::SetTopicPermission(set.into()));
+                }
+            }
+        }
+    }
+
     /// A host's first permission changes who can reach the queues that are already there.
     fn remark_on_shared_queues(&self, plan: &mut Plan, place: &Place, host: &str) {
         let image = self.session.image();
@@ -252,6 +293,11 @@ impl<'a> UsersPlan<'a> {
             .as_ref()
             .map_or(Ok(()), |access| access.check_room(self.new_users_count, self.new_permissions_count))
     }
+}
+
+/// The name of a topic permission among those of its virtual host.
+fn topic_permission_name(user: &str, exchange: &str) -> String {
+    format!("{user}\0{exchange}")
 }
 
 fn has_password(fields: &Fields, password: Option<&NewPassword>, text: &str) -> bool {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 /// The check ends at so many problems.
 const PROBLEMS_MAX_COUNT: usize = 100;
-/// Further losses or notes are only counted.
+/// Further losses, notes or unlisted objects are only counted.
 const REMARKS_MAX_COUNT: usize = 2_000;
 
 /// Each line begins with its place in the file.
@@ -18,12 +18,15 @@ pub struct Report {
     pub losses: Vec<String>,
     /// Remarks that need no action.
     pub notes: Vec<String>,
-    /// The differences between a state file and the cluster.
+    /// The changes that a state file requires. These lines have no place.
     pub changes: Vec<String>,
+    /// The cluster's objects that the file lacks, and that are kept. These lines have no place.
+    pub unlisted: Vec<String>,
     /// How many items of each section are imported, or exist already.
     pub counts: BTreeMap<&'static str, usize>,
-    unlisted_losses_count: usize,
-    unlisted_notes_count: usize,
+    omitted_losses_count: usize,
+    omitted_notes_count: usize,
+    omitted_unlisted_count: usize,
 }
 
 impl Report {
@@ -39,11 +42,15 @@ impl Report {
     }
 
     pub(super) fn loss(&mut self, place: &dyn Display, text: &dyn Display) {
-        add(&mut self.losses, &mut self.unlisted_losses_count, place, text);
+        add(&mut self.losses, &mut self.omitted_losses_count, &format_args!("{place}: {text}"));
     }
 
     pub(super) fn note(&mut self, place: &dyn Display, text: &dyn Display) {
-        add(&mut self.notes, &mut self.unlisted_notes_count, place, text);
+        add(&mut self.notes, &mut self.omitted_notes_count, &format_args!("{place}: {text}"));
+    }
+
+    pub(super) fn not_listed(&mut self, object: &dyn Display) {
+        add(&mut self.unlisted, &mut self.omitted_unlisted_count, object);
     }
 
     /// Says where the lists are incomplete.
@@ -51,9 +58,11 @@ impl Report {
         if self.is_full() {
             self.problems.push(format!("the check has ended after {PROBLEMS_MAX_COUNT} problems"));
         }
-        for (list, count) in
-            [(&mut self.losses, self.unlisted_losses_count), (&mut self.notes, self.unlisted_notes_count)]
-        {
+        for (list, count) in [
+            (&mut self.losses, self.omitted_losses_count),
+            (&mut self.notes, self.omitted_notes_count),
+            (&mut self.unlisted, self.omitted_unlisted_count),
+        ] {
             if count > 0 {
                 list.push(format!("and {count} more"));
             }
@@ -61,10 +70,10 @@ impl Report {
     }
 }
 
-fn add(list: &mut Vec<String>, unlisted_count: &mut usize, place: &dyn Display, text: &dyn Display) {
+fn add(list: &mut Vec<String>, omitted_count: &mut usize, line: &dyn Display) {
     if list.len() < REMARKS_MAX_COUNT {
-        list.push(format!("{place}: {text}"));
+        list.push(line.to_string());
     } else {
-        *unlisted_count += 1;
+        *omitted_count += 1;
     }
 }

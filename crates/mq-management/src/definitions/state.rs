@@ -1,10 +1,12 @@
 //! Compares a state file with the cluster, and turns the differences into steps.
 //!
-//! Reading order: `actions` (the steps and their order), `plan_topics`, `plan_access` with `resource`, `export`.
+//! Reading order: `actions` (the steps and their order), `plan_topics`, `plan_access` with `resource`,
+//! `plan_removals`, `export`.
 
 mod actions;
 mod export;
 mod plan_access;
+mod plan_removals;
 mod plan_topics;
 mod resource;
 
@@ -15,6 +17,7 @@ use super::file::Place;
 use super::report::Report;
 use super::steps::{Action, Step};
 use super::{Import, catch_up_as_administrator, on_own_thread};
+use actions::ConfigChange;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use mq_broker::BrokerSession;
@@ -29,9 +32,34 @@ use std::time::Instant;
 /// How many requests the controller is asked to check at the same time.
 const CHECKS_AT_ONCE_MAX: usize = 500;
 
+/// How much of the cluster a state file describes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// Only the values that it states. Nothing is reset, revoked or reported as unlisted, so that another source can
+    /// describe the same objects.
+    Values,
+    /// Each entry is complete, and so are the ACLs of each principal that it names. Other objects are reported.
+    #[default]
+    Entries,
+    /// As [`Scope::Entries`], but the users and ACLs that it lacks are removed.
+    Prune,
+}
+
+/// The caller's choices for a state file.
+#[derive(Clone, Default)]
+pub struct StateOptions {
+    /// The passwords that the file refers to, by user.
+    pub passwords: BTreeMap<String, String>,
+    /// How much of the cluster the file describes.
+    pub scope: Scope,
+    /// Whether a password may be short, because the clients of a replaced service already have it.
+    pub accepts_weak_passwords: bool,
+}
+
 /// The report on a state file and its steps, as far as the file has been checked.
 struct StatePlan<'a> {
     file: &'a StateFile,
+    options: &'a StateOptions,
     report: Report,
     actions: Vec<(Place, StateAction)>,
     /// The section and the name of each item.
@@ -57,6 +85,17 @@ impl StatePlan<'_> {
         self.named.contains(&(section, name.to_owned()))
     }
 
+    /// Whether a value that an entry lacks is reset.
+    fn are_entries_complete(&self) -> bool {
+        self.options.scope != Scope::Values
+    }
+
+    fn not_listed(&mut self, object: &dyn Display) {
+        if self.are_entries_complete() {
+            self.report.not_listed(object);
+        }
+    }
+
     /// Reports the error of a check as a problem.
     fn check<T>(&mut self, place: &Place, checked: Result<T, impl Display>) -> Option<T> {
         checked.inspect_err(|error| self.report.problem(place, error)).ok()
@@ -69,20 +108,20 @@ impl StatePlan<'_> {
 }
 
 impl Import {
-    /// Checks a state file. `passwords` has those that the file refers to, by user.
+    /// Checks a state file.
     ///
     /// # Errors
     /// The client is no administrator, or the controller does not answer. What is wrong with the file is in the report.
     pub fn check_state(
         session: &BrokerSession,
         file: Bytes,
-        passwords: BTreeMap<String, String>,
+        options: StateOptions,
     ) -> BoxFuture<'_, Result<Import, Error>> {
         Box::pin(async move {
             catch_up_as_administrator(session).await?;
             let begun = Instant::now();
             let (actions, mut report) =
-                on_own_thread(session, move |session| Ok(plan(session, &file, &passwords))).await?;
+                on_own_thread(session, move |session| Ok(plan(session, &file, &options))).await?;
             for some in actions.chunks(CHECKS_AT_ONCE_MAX) {
                 let outcomes = join_all(some.iter().map(|(_, action)| action.check(session))).await;
                 for ((place, _), outcome) in some.iter().zip(outcomes) {
@@ -106,25 +145,29 @@ impl Import {
     }
 }
 
-/// Unlike a single command, a file is also questioned if it can delete only future records: it may be applied much later
-/// than it was reviewed.
+/// Unlike in a single command, a change of a topic or queue is also questioned if it can delete only future records: a file
+/// may be applied much later than it was reviewed. New defaults are questioned only for existing records, like a new topic.
 async fn report_deletions(
     session: &BrokerSession,
     actions: &[(Place, StateAction)],
     report: &mut Report,
 ) -> Result<(), Error> {
-    let counting = session.deletions();
+    let mut counting = session.deletions();
     for (place, action) in actions {
-        let deletions = match action {
+        let lines = match action {
+            StateAction::TopicDefaults(ConfigChange { set, unset }) => {
+                counting.assume_defaults(set, unset);
+                counting.of_defaults(set, unset).await?.of_existing()
+            }
             StateAction::Topic(Request::AlterTopicConfigs { name, set, unset, .. }) => {
-                counting.of_topic(name, set, unset).await?
+                counting.of_topic(name, set, unset).await?.all()
             }
             StateAction::Queue { topic, group, configs } => {
-                counting.of_queue(topic, group, &configs.set, &configs.unset).await?
+                counting.of_queue(topic, group, &configs.set, &configs.unset).await?.all()
             }
             _ => continue,
         };
-        if let lines @ [_, ..] = &deletions.all()[..] {
+        if !lines.is_empty() {
             report.loss(place, &lines.join("; "));
         }
     }
@@ -134,7 +177,7 @@ async fn report_deletions(
 fn plan(
     session: &BrokerSession,
     bytes: &[u8],
-    passwords: &BTreeMap<String, String>,
+    options: &StateOptions,
 ) -> (Vec<(Place, StateAction)>, Report) {
     let mut report = Report::default();
     if session.image().catalog.standby().is_some() {
@@ -151,8 +194,8 @@ fn plan(
         return (Vec::new(), report);
     }
 
-    let mut plan = StatePlan { file: &file, report, actions: Vec::new(), named: BTreeSet::new() };
-    plan_access::plan(&mut plan, session, passwords);
+    let mut plan = StatePlan { file: &file, options, report, actions: Vec::new(), named: BTreeSet::new() };
+    plan_access::plan(&mut plan, session);
     plan_topics::plan(&mut plan, session);
     plan.actions.sort_by_key(|(_, action)| action.phase());
     (plan.actions, plan.report)

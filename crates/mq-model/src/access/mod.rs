@@ -68,18 +68,18 @@ pub struct Access {
     pub decoy_seed: Vec<u8>,
     /// The virtual hosts that have lost their last RabbitMQ permission at some time. Only deleting a host removes it.
     pub revoked_hosts: BTreeSet<String>,
-    /// The digests of the state files that brokers have applied at their start, the oldest first. They are restored with the
-    /// users, so that an old file brings back no user or rule that was removed since.
+    /// The digests of the state files that brokers have applied at their start, the oldest first. A new or restored broker
+    /// skips these files, so that an old one brings back no user or rule that was removed since.
     pub applied_files: Vec<u64>,
 }
 
 impl Access {
     /// The stored form, as messages that protobuf merges into one. Each is copied only when it is taken from the iterator.
-    /// A cluster without users has none.
+    /// A cluster without users and applied files has none.
     pub(crate) fn wire_parts(&self) -> impl Iterator<Item = AccessWire> {
         let Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files } =
             self;
-        let mut first = (!users.is_empty()).then(|| AccessWire {
+        let mut first = (!users.is_empty() || !applied_files.is_empty()).then(|| AccessWire {
             mode: *mode,
             roles: roles.clone(),
             default_quota: *default_quota,

@@ -21,6 +21,7 @@ pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exi
         StateFile::parse(&file).map_err(|problem| vec![problem]).and_then(|it| it.read_passwords(&args.file));
     let mut request = ApplyStateRequest::default();
     request.file = file.into();
+    request.prune = args.prune;
     request.validate_only = true;
     let mut checked = ApplyStateResponse::default();
     match passwords {
@@ -33,7 +34,7 @@ pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exi
 
     list_findings(session, &checked)?;
     let is_valid = checked.problems.is_empty();
-    let applied = is_valid && !args.dry_run;
+    let applied = is_valid && !args.dry_run && !args.check;
     if applied && !checked.deletions.is_empty() {
         let question =
             format!("Make {} that can delete records?", counted(checked.deletions.len() as u64, "change"));
@@ -45,15 +46,41 @@ pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exi
         done.context("the file is only partly applied; run the same command again to resume")?;
     }
 
-    let changes = counted(checked.changes.len() as u64, "change");
-    match (is_valid, checked.changes.is_empty()) {
-        (false, _) => print_message("mqctl: the file has problems, so nothing is changed"),
-        (true, true) => session.say("the cluster matches the file"),
-        (true, false) => session.say(&format!("{} {changes}", if applied { "made" } else { "would make" })),
+    if is_valid {
+        session.say(&summary(&checked, applied));
+    } else {
+        print_message("mqctl: the file has problems, so nothing is changed");
     }
-    let ApplyStateResponse { changes, deletions, problems, notes, .. } = checked;
-    session.output.print_json(&json::Applied { applied, changes, deletions, problems, notes })?;
-    Ok(if is_valid { Exit::Ok } else { Exit::Error })
+    let exit = exit(&checked, args);
+    let ApplyStateResponse { changes, unlisted, deletions, problems, notes, .. } = checked;
+    session.output.print_json(&json::Applied { applied, changes, unlisted, deletions, problems, notes })?;
+    Ok(exit)
+}
+
+fn summary(checked: &ApplyStateResponse, applied: bool) -> String {
+    if checked.changes.is_empty() && checked.unlisted.is_empty() {
+        return "the cluster matches the file".to_owned();
+    }
+    let verb = if applied { "made" } else { "would make" };
+    let changes = counted(checked.changes.len() as u64, "change");
+    let kept = if checked.unlisted.is_empty() {
+        ""
+    } else {
+        "; the objects marked with ? are not in the file, and are kept"
+    };
+    format!("{verb} {changes}{kept}")
+}
+
+fn exit(checked: &ApplyStateResponse, args: &Apply) -> Exit {
+    if !checked.problems.is_empty() {
+        Exit::Error
+    } else if args.check && !checked.changes.is_empty() {
+        Exit::Differs
+    } else if args.check && !checked.unlisted.is_empty() {
+        Exit::HasUnlisted
+    } else {
+        Exit::Ok
+    }
 }
 
 fn read(args: &Apply) -> io::Result<Vec<u8>> {
@@ -71,6 +98,7 @@ fn list_findings(session: &Session, checked: &ApplyStateResponse) -> anyhow::Res
     if checked.problems.is_empty() {
         let mut stdout = io::stdout().lock();
         checked.changes.iter().try_for_each(|line| writeln!(stdout, "{}", printable(line)))?;
+        checked.unlisted.iter().try_for_each(|line| writeln!(stdout, "? {}", printable(line)))?;
         checked.notes.iter().for_each(|line| session.say(&format!("note: {line}")));
         checked.deletions.iter().for_each(|line| print_message(&format!("warning: {line}")));
     }

@@ -11,7 +11,8 @@ fn the_commands_of_mqctl_are_on_their_page() {
     let mut page = Page::new("mqctl", "mqctl", "`crates/mqctl-args`, as `mqctl --help` is");
     page.text(
         "Results go to stdout, messages to stderr. The exit code is 0 for success, 1 for an error, 2 for invalid \
-         arguments, and 10 if a broker, the cluster or a log is not healthy. With `-o json`, an error is printed as an \
+         arguments, 3 or 4 if `apply --check` finds a difference, \
+         and 10 if a broker, the cluster or a log is not healthy. With `-o json`, an error is printed as an \
          object with `error` and [`reason`](errors.md).",
     );
     let commands = root.get_subcommands().map(|command| {

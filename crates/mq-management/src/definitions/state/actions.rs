@@ -14,7 +14,17 @@ pub(in crate::definitions) enum StateAction {
     User(UserChange),
     /// Rules that all allow, or all deny.
     Rules(Vec<Rule>),
+    /// Rules that all allow, or all deny.
+    RemoveRules {
+        removed: Vec<Rule>,
+        /// The file's rules that differ from removed ones only in their origin. A removal takes all origins.
+        restored: Vec<Rule>,
+    },
+    /// Takes the password and roles of a user who is to be deleted, before its denials are lifted.
+    DisableUser(AlterUser),
+    DeleteUser(String),
     Quota(Change),
+    TopicDefaults(ConfigChange),
     Topic(Request),
     Queue {
         topic: String,
@@ -40,7 +50,8 @@ pub(in crate::definitions) struct ConfigChange {
     pub(super) unset: Vec<String>,
 }
 
-/// The order of the steps. Denials come before whatever grants access, so an interrupted run allows no more than a whole one.
+/// The order of the steps. Denials are added before whatever grants access and lifted after whatever revokes it, so that an
+/// interrupted run bypasses none of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::definitions) enum Phase {
     /// Users whose only role is `admin`. A cluster accepts no other change of access before it has an administrator.
@@ -53,7 +64,13 @@ pub(in crate::definitions) enum Phase {
     Denials,
     Users,
     Grants,
+    /// Old grants outlast the new ones that replace them, so that a client whose ACL is narrowed is not interrupted.
+    Revocations,
+    LiftedDenials,
+    /// A user cannot be deleted while it has denials.
+    DeletedUsers,
     Quotas,
+    TopicDefaults,
     Topics,
     Queues,
     /// A change of the caller's own password or roles may end its session.
@@ -75,24 +92,26 @@ impl StateAction {
             StateAction::User(_) => Phase::Users,
             StateAction::Rules(rules) if rules[0].deny => Phase::Denials,
             StateAction::Rules(_) => Phase::Grants,
+            StateAction::RemoveRules { removed, .. } if removed[0].deny => Phase::LiftedDenials,
+            StateAction::RemoveRules { .. } | StateAction::DisableUser(_) => Phase::Revocations,
+            StateAction::DeleteUser(_) => Phase::DeletedUsers,
             StateAction::Quota(_) => Phase::Quotas,
+            StateAction::TopicDefaults(_) => Phase::TopicDefaults,
             StateAction::Topic(_) => Phase::Topics,
             StateAction::Queue { .. } => Phase::Queues,
         }
     }
 
-    /// Asks the controller whether it would accept a change of a topic. Other steps may depend on earlier ones.
+    /// Asks whether the cluster would accept the step. Changes of access are left out, since they depend on earlier steps.
     pub(super) async fn check(&self, session: &BrokerSession) -> Result<(), Error> {
-        let StateAction::Topic(request) = self else { return Ok(()) };
-        let mut request = request.clone();
-        let (Request::CreateTopic { validate_only, .. }
-        | Request::AlterTopicConfigs { validate_only, .. }
-        | Request::AddPartitions { validate_only, .. }) = &mut request
-        else {
-            unreachable!("a state file makes no other change of a topic");
-        };
-        *validate_only = true;
-        session.change_metadata(request).await.map(drop)
+        match self {
+            StateAction::TopicDefaults(defaults) => defaults.send_as_defaults(session, true).await,
+            StateAction::Topic(request) => check_topic(session, request.clone()).await,
+            StateAction::Queue { topic, group, configs } => {
+                session.queues().check_start(topic, group, &configs.set)
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(in crate::definitions) async fn apply(&self, session: &BrokerSession) -> Result<(), Error> {
@@ -101,7 +120,13 @@ impl StateAction {
             StateAction::Role(name) => change(Change::CreateRole(name.clone())).await,
             StateAction::User(user) => user.apply(session).await,
             StateAction::Rules(rules) => change(Change::AddRules(Rules { rules: rules.clone() })).await,
+            StateAction::RemoveRules { removed, restored } => remove_rules(session, removed, restored).await,
+            StateAction::DisableUser(alter) => {
+                unless_deleted(change(Change::AlterUser(alter.clone().into())).await)
+            }
+            StateAction::DeleteUser(name) => unless_deleted(change(Change::DeleteUser(name.clone())).await),
             StateAction::Quota(quota) => change(quota.clone()).await,
+            StateAction::TopicDefaults(defaults) => defaults.send_as_defaults(session, false).await,
             StateAction::Topic(request) => session.change_metadata(request.clone()).await.map(drop),
             StateAction::Queue { topic, group, configs: ConfigChange { set, unset } } => {
                 session.queues().configure_from_file(topic, group, set.clone(), unset.clone()).await.map(drop)
@@ -109,6 +134,48 @@ impl StateAction {
         };
         let exists = [ErrorReason::RoleExists, ErrorReason::UserExists, ErrorReason::TopicExists];
         applied.or_else(|error| if exists.contains(&error.reason()) { Ok(()) } else { Err(error) })
+    }
+}
+
+async fn check_topic(session: &BrokerSession, mut request: Request) -> Result<(), Error> {
+    let (Request::CreateTopic { validate_only, .. }
+    | Request::AlterTopicConfigs { validate_only, .. }
+    | Request::AddPartitions { validate_only, .. }) = &mut request
+    else {
+        unreachable!("a state file makes no other change of a topic");
+    };
+    *validate_only = true;
+    session.change_metadata(request).await.map(drop)
+}
+
+async fn remove_rules(session: &BrokerSession, removed: &[Rule], restored: &[Rule]) -> Result<(), Error> {
+    let access = session.access().all()?;
+    let is_present = |rule: &&Rule| {
+        let of_subject = access.rules.by_subject().get(rule.subject.as_str());
+        of_subject.is_some_and(|rules| rules.binary_search(rule).is_ok())
+    };
+    let rules = Vec::from_iter(removed.iter().filter(is_present).cloned());
+    if !rules.is_empty() {
+        session.access().change(Change::RemoveRules(Rules { rules }), false).await?;
+    }
+    if !restored.is_empty() {
+        session.access().change(Change::AddRules(Rules { rules: restored.to_vec() }), false).await?;
+    }
+    Ok(())
+}
+
+/// Ignores the failure of a change whose user is gone already.
+fn unless_deleted(changed: Result<(), Error>) -> Result<(), Error> {
+    match changed {
+        Err(Error::UnknownUser { .. }) => Ok(()),
+        other => other,
+    }
+}
+
+impl ConfigChange {
+    async fn send_as_defaults(&self, session: &BrokerSession, validate_only: bool) -> Result<(), Error> {
+        let calls = session.configs_to_alter();
+        calls.change_topic_defaults(self.set.clone(), self.unset.clone(), validate_only).await.map(drop)
     }
 }
 

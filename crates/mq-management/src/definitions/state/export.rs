@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const HEADING: &str = "# The state of an mq cluster, for `mqctl apply`. To set a user's password, add password_file or password_env.\n";
 
-/// The cluster's topics, queues, roles, users, ACLs and quotas.
+/// The cluster's topic defaults, topics, queues, roles, users, ACLs and quotas.
 ///
 /// # Errors
 /// The client is no administrator.
@@ -48,13 +48,17 @@ fn list<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
 }
 
 /// The topics that the broker creates for AMQP queues and other purposes are left out.
-fn is_exported(image: &Image, topic: &Topic) -> bool {
+pub(super) fn is_exported(image: &Image, topic: &Topic) -> bool {
     let is_of_amqp =
         topic.isolated_for.is_some() || image.declared_queue(topic).is_some_and(|it| !it.has_adopted_topic);
     !is_of_amqp && !topic.is_companion() && !topic.is_closed()
 }
 
 fn write_topics(text: &mut String, image: &Image) {
+    let defaults =
+        Vec::from_iter(image.topic_defaults().iter().map(|(key, value)| (quoted(key), quoted(value))));
+    write_table(text, "[topic_defaults]", defaults.iter().map(|(key, value)| (key.as_str(), value.clone())));
+
     let topics = image.names.values().map(|id| &image.topics[id]).filter(|topic| is_exported(image, topic));
     for topic in topics {
         let entries = [

@@ -1,7 +1,7 @@
 //! Compares the roles, users, ACLs and quotas of a state file with those of the cluster.
 
 use super::actions::{StateAction, UserChange};
-use super::{StatePlan, resource};
+use super::{Scope, StatePlan, plan_removals, resource};
 use crate::definitions::file::Place;
 use crate::definitions::plan_users::NOT_ENFORCED;
 use mq_broker::BrokerSession;
@@ -11,11 +11,11 @@ use mq_broker::access::{
 };
 use mq_broker::auth::Password;
 use mq_notation::state_file::{self as file, Spanned};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tokio::runtime::Handle;
 
-/// How many rules one step adds.
-const STEP_RULES_COUNT: usize = 500;
+/// How many rules one step adds or removes.
+pub(super) const STEP_RULES_COUNT: usize = 500;
 const NEEDS_ADMINISTRATOR: &str = "only an administrator can manage users, roles, ACLs and quotas; log in as one, or use \
                                    `mqctl --local DATA_DIR` on a broker's machine";
 
@@ -25,22 +25,38 @@ struct AccessPlan<'a, 'file> {
     session: &'a BrokerSession,
     /// Has all roles and users of the steps so far, so that limits and references can be checked.
     after: Access,
-    /// The rules of the cluster and of the steps so far.
-    rules: BTreeSet<Rule>,
+    /// The rules of the cluster, as [`comparable`] gives them.
+    existing_rules: BTreeSet<Rule>,
+    /// The rules of the file so far.
+    stated_rules: BTreeSet<Rule>,
     new_rules: Vec<(Place, Rule)>,
 }
 
-pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession, passwords: &BTreeMap<String, String>) {
+pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
     let file = plan.file;
-    if file.roles.is_empty() && file.users.is_empty() && file.acls.is_empty() && file.default_quota.is_none()
-    {
-        return;
+    let is_silent = file.roles.is_empty()
+        && file.users.is_empty()
+        && file.acls.is_empty()
+        && file.default_quota.is_none();
+    let may_prune = plan.options.scope == Scope::Prune && !session.image().access.users.is_empty();
+    if is_silent && !may_prune {
+        return match session.access().all_to_describe() {
+            Ok(before) => plan_removals::plan(plan, session, &before, &BTreeSet::new()),
+            Err(_) => plan.not_listed(&"users and ACLs, which only an administrator can list"),
+        };
     }
     let Ok(before) = session.access().all() else {
         return plan.report.problem(&"the file", &NEEDS_ADMINISTRATOR);
     };
-    let (after, rules) = (Access::clone(&before), before.rules.iter().map(comparable).collect());
-    let mut access = AccessPlan { plan, session, after, rules, new_rules: Vec::new() };
+    let passwords = &plan.options.passwords;
+    let mut access = AccessPlan {
+        plan,
+        session,
+        after: Access::clone(&before),
+        existing_rules: before.rules.iter().map(comparable).collect(),
+        stated_rules: BTreeSet::new(),
+        new_rules: Vec::new(),
+    };
 
     file.roles.iter().for_each(|role| access.role(&role.name));
     let denied = file.acls.iter().filter(|acl| !acl.deny.is_empty());
@@ -55,18 +71,39 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession, passwords:
         access.quota(&place, "", before.default_quota, quota.get_ref(), Change::SetQuota);
     }
 
-    let AccessPlan { plan, after, .. } = access;
-    if !plan.actions.is_empty() && !after.users.values().any(|user| user.has_role(ADMIN_ROLE)) {
-        plan.report
-            .problem(&"users", &"the cluster would have no administrator; give a user the role \"admin\"");
+    let AccessPlan { plan, after, stated_rules, .. } = access;
+    plan_removals::plan(plan, session, &before, &stated_rules);
+    if plan.actions.is_empty() {
+        return;
     }
-    if !plan.actions.is_empty() && session.authority().mode() != Mode::Enforce {
+    check_administrators(plan, session, &before, &after);
+    if session.authority().mode() != Mode::Enforce {
         plan.report.note(&"users", &NOT_ENFORCED);
     }
 }
 
+/// Refuses a file after which no administrator could log in. One without a password may have a certificate or a token, but
+/// only its own login proves that.
+fn check_administrators(plan: &mut StatePlan<'_>, session: &BrokerSession, before: &Access, after: &Access) {
+    let remains = |name: &str| plan.options.scope != Scope::Prune || plan.has("users", name);
+    let remaining =
+        Vec::from_iter(after.users.iter().filter(|(name, user)| user.has_role(ADMIN_ROLE) && remains(name)));
+    let caller = session.session().logged_in_user();
+    let can_log_in = remaining.iter().any(|(name, user)| user.password.is_some() || caller == Some(name));
+    let had_password = before.users.values().any(|user| user.has_role(ADMIN_ROLE) && user.password.is_some());
+
+    if remaining.is_empty() {
+        let problem = "the cluster would have no administrator; give a user roles = [\"admin\"]";
+        plan.report.problem(&"users", &problem);
+    } else if had_password && !can_log_in {
+        let problem = "no administrator would have a password; give one of them password_file or password_env, or apply \
+                       the file as one of them";
+        plan.report.problem(&"users", &problem);
+    }
+}
+
 /// A rule from before level 14 does not say where it came from, and counts as one of mq's own.
-fn comparable(rule: &Rule) -> Rule {
+pub(super) fn comparable(rule: &Rule) -> Rule {
     let origin = if rule.origin() == Origin::Kafka { Origin::Kafka } else { Origin::Unrecorded };
     Rule { origin: origin.into(), ..rule.clone() }
 }
@@ -85,7 +122,7 @@ fn first_step(user: &UserChange, has_denials: bool) -> Option<UserChange> {
     if roles.iter().any(|role| role == ADMIN_ROLE) {
         (roles.len() > 1).then(|| UserChange { roles: Some(vec![ADMIN_ROLE.to_owned()]), ..bare })
     } else {
-        (has_denials && (user.password.is_some() || user.roles.is_some())).then_some(bare)
+        (has_denials && (user.password.is_some() || !roles.is_empty())).then_some(bare)
     }
 }
 
@@ -105,24 +142,38 @@ impl AccessPlan<'_, '_> {
         let name = user.name.get_ref();
         let Some(place) = self.plan.begin("users", name, &user.name) else { return };
         let quota_before = self.after.users.get(name).and_then(|user| user.quota);
+        let set_quota = if user.kafka_principal { Change::SetPrincipalQuota } else { Change::SetQuota };
         if let Some(quota) = &user.quota {
-            let change = if user.kafka_principal { Change::SetPrincipalQuota } else { Change::SetQuota };
-            self.quota(&self.plan.place("quotas", name, quota), name, quota_before, quota.get_ref(), change);
+            self.quota(
+                &self.plan.place("quotas", name, quota),
+                name,
+                quota_before,
+                quota.get_ref(),
+                set_quota,
+            );
+        } else if self.plan.are_entries_complete() {
+            self.quota(&place, name, quota_before, &file::Quota::default(), set_quota);
         }
 
         let has_password = user.password_file.is_some() || user.password_env.is_some();
         if user.kafka_principal {
-            if has_password || user.roles.is_some() {
+            if has_password || !user.roles.is_empty() {
                 self.plan.report.problem(&place, &"a kafka_principal has no password and no roles");
+            } else if self.after.users.get(name).is_some_and(|user| !user.is_placeholder()) {
+                let problem = "the cluster has an account of this name; remove kafka_principal, or run `mqctl user delete`";
+                self.plan.report.problem(&place, &problem);
             }
             return;
         }
         let password = has_password.then(|| match password {
+            Some(text) if self.plan.options.accepts_weak_passwords => {
+                Password::imported(text).map_err(|error| error.to_string())
+            }
             Some(text) => Password::new(text.clone()).map_err(|error| error.to_string()),
             None => Err("the request does not have its password".to_owned()),
         });
         let password = password.and_then(|password| self.plan.check(&place, password));
-        let roles = user.roles.as_ref().map(|roles| self.read_roles(name, roles));
+        let roles = Some(self.read_roles(name, &user.roles));
         let is_caller = self.session.session().logged_in_user() == Some(name);
         self.put_user(&place, UserChange { name: name.clone(), password, roles, is_caller }, has_denials);
     }
@@ -132,7 +183,12 @@ impl AccessPlan<'_, '_> {
             let problem = format_args!("neither the file nor the cluster has the role {:?}", role.get_ref());
             self.plan.report.problem(&self.plan.place("users", user, role), &problem);
         }
-        BTreeSet::from_iter(roles.iter().map(|role| role.get_ref().clone())).into_iter().collect()
+
+        let mut all = BTreeSet::from_iter(roles.iter().map(|role| role.get_ref().clone()));
+        if !self.plan.are_entries_complete() {
+            all.extend(self.after.users.get(user).into_iter().flat_map(|user| user.roles.clone()));
+        }
+        all.into_iter().collect()
     }
 
     /// Blocks while a password is hashed.
@@ -175,6 +231,8 @@ impl AccessPlan<'_, '_> {
                 "+ user {name}: roles {:?}, {password} password",
                 change.roles.as_deref().unwrap_or_default()
             ));
+            // A user without roles or a password must exist before its denials.
+            change.roles = change.roles.filter(|roles| !roles.is_empty());
             if let Some(first) = first_step(&change, has_denials) {
                 self.plan.add(place, StateAction::User(first), []);
             }
@@ -182,6 +240,10 @@ impl AccessPlan<'_, '_> {
 
         let after = self.after.users.entry(name).or_default();
         after.is_implicit = false;
+        // Only the presence of a password matters to `check_administrators`.
+        if change.password.is_some() {
+            after.password = Some(PasswordKeys::default());
+        }
         after.roles = change.roles.clone().unwrap_or_else(|| after.roles.clone());
         if !changes.is_empty() {
             self.plan.add(place, StateAction::User(change), changes);
@@ -254,7 +316,8 @@ impl AccessPlan<'_, '_> {
             };
             let rule = Rule { deny, operation: operation.into(), ..common.clone() };
             let change = Change::AddRules(Rules { rules: vec![rule.clone()] });
-            if self.rules.insert(rule.clone())
+            if self.stated_rules.insert(rule.clone())
+                && !self.existing_rules.contains(&rule)
                 && self.plan.check(&place, Access::default().validate(&change)).is_some()
             {
                 self.new_rules.push((place.clone(), rule));

@@ -1,7 +1,8 @@
-//! Compares the topics and queues of a state file with those of the cluster.
+//! Compares the topic defaults, topics and queues of a state file with those of the cluster.
 
 use super::StatePlan;
 use super::actions::{ConfigChange, StateAction};
+use super::export::is_exported;
 use crate::definitions::file::Place;
 use mq_broker::BrokerSession;
 use mq_broker::config::{ConfigError, GroupConfig, QueueConfig, TopicConfig};
@@ -13,8 +14,13 @@ use std::collections::BTreeMap;
 
 type ConfigMap = BTreeMap<String, String>;
 
+/// The config of a queue that only its creation can set.
+const START: &str = "start";
+
 pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
     let (image, limits) = (session.image(), session.settings().controller);
+    plan_defaults(plan, &image);
+
     let mut partitions_counts = BTreeMap::new();
     let mut partitions_count = image.partition_count();
     for topic in &plan.file.topics {
@@ -55,6 +61,46 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
         }
         configure_queue(plan, &place, queue, &image);
     }
+
+    report_unlisted(plan, &image);
+}
+
+fn plan_defaults(plan: &mut StatePlan<'_>, image: &Image) {
+    let before = image.topic_defaults();
+    let Some(defaults) = &plan.file.topic_defaults else {
+        return before
+            .iter()
+            .for_each(|(key, value)| plan.not_listed(&format_args!("topic default {key}={value}")));
+    };
+
+    let place = plan.place("topic_defaults", "*", defaults);
+    let stated = read_configs(plan, ("topic_defaults", "*"), defaults.get_ref(), TopicConfig::check);
+    let (change, lines) = difference("topic defaults", &before, &resulting(plan, &before, stated));
+    if !lines.is_empty() {
+        plan.add(&place, StateAction::TopicDefaults(change), lines);
+    }
+}
+
+/// Reports the topics and queues that an export would have and the file lacks.
+fn report_unlisted(plan: &mut StatePlan<'_>, image: &Image) {
+    for topic in image.names.values().map(|id| &image.topics[id]).filter(|topic| is_exported(image, topic)) {
+        if !plan.has("topics", &topic.name) {
+            plan.not_listed(&format_args!("topic {}", topic.name));
+        }
+        for group in topic.queues.keys().filter(|group| *group != DeclaredQueue::GROUP) {
+            let name = format!("{} {group}", topic.name);
+            if !plan.has("queues", &name) {
+                plan.not_listed(&format_args!("queue {name}"));
+            }
+        }
+    }
+}
+
+/// The configs of an existing object after the file is applied.
+fn resulting(plan: &StatePlan<'_>, before: &ConfigMap, stated: ConfigMap) -> ConfigMap {
+    let mut after = if plan.are_entries_complete() { ConfigMap::new() } else { before.clone() };
+    after.extend(stated);
+    after
 }
 
 /// Reports the item with which a count exceeds its limit. The controller checks each item only by itself.
@@ -115,9 +161,7 @@ fn creation(subject: &str, properties: impl Iterator<Item = String>, configs: &C
 
 fn create_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, session: &BrokerSession) {
     let name = topic.name.get_ref();
-    let configs =
-        topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
-    let configs = configs.unwrap_or_default();
+    let configs = read_configs(plan, ("topics", name), &topic.configs, TopicConfig::check);
     let [partition_count, factor] =
         [&topic.partitions, &topic.replication_factor].map(|it| it.as_ref().map(|it| *it.get_ref()));
     let properties = [("partitions", partition_count), ("replication_factor", factor)];
@@ -165,8 +209,8 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
         plan.add(&place, StateAction::Topic(request), [change]);
     }
 
-    let Some(configs) = &topic.configs else { return };
-    let configs = read_configs(plan, ("topics", name), configs, TopicConfig::check);
+    let stated = read_configs(plan, ("topics", name), &topic.configs, TopicConfig::check);
+    let configs = resulting(plan, &existing.configs, stated);
     if configs != existing.configs {
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
         let request = Request::AlterTopicConfigs { name: name.clone(), set, unset, validate_only: false };
@@ -184,28 +228,26 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
     }
     let before = image.topic(topic).and_then(|topic| topic.queues.get(group)).map(|queue| &queue.configs);
     let check = |key: &str, value: &str| QueueConfig::check(&[(key.to_owned(), value.to_owned())].into());
-    let wanted = queue
-        .configs
-        .as_ref()
-        .map(|it| read_configs(plan, ("queues", &format!("{topic} {group}")), it, check));
+    let stated = read_configs(plan, ("queues", &format!("{topic} {group}")), &queue.configs, check);
 
     let subject = format!("queue {topic} {group}");
-    let (configs, changes) = match (before, wanted) {
-        (Some(_), None) => return,
-        (None, wanted) => {
-            let set = wanted.unwrap_or_default();
+    let (configs, changes) = match before {
+        None => {
+            let set = stated;
             plan.check(place, QueueConfig::check(&set));
             plan.check(place, QueueConfig::check_honoured(&set, &set));
             let changes = creation(&subject, std::iter::empty(), &set).into();
             (ConfigChange { set, unset: Vec::new() }, changes)
         }
-        (Some(before), Some(wanted)) => {
+        Some(before) => {
             // The configs of a group reach all its queues, and a state file does not manage them.
             let inherited = GroupConfig::for_queues(&image.configs_of_group(group));
             let mut after = ConfigMap::from_iter(
                 inherited.into_iter().filter(|(key, value)| before.get(key) == Some(value)),
             );
-            after.extend(wanted);
+            // Unsetting `start` would not move the queue, and would hide where it has started.
+            after.extend(before.get(START).map(|start| (START.to_owned(), start.clone())));
+            after.extend(resulting(plan, before, stated));
             plan.check(place, QueueConfig::check(&after));
             let (change, lines) = difference(&subject, before, &after);
             plan.check(place, QueueConfig::check_honoured(&change.set, &after));

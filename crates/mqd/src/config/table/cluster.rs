@@ -7,7 +7,7 @@ section! {
     /// Whether replicas are moved to a new broker automatically. If false, it receives replicas of new
     /// topics, and its share of the existing ones when you run `mqctl cluster rebalance`.
     rebalance_on_join: Bool = BROKER.controller.rebalance_on_join;
-    /// A state file (TOML) or RabbitMQ definitions (JSON) to apply before the broker becomes ready. The
-    /// cluster applies each version of the file once. Empty: none.
+    /// A state file (TOML) or RabbitMQ definitions (JSON) to apply before the broker becomes ready. A
+    /// restart with the same file and passwords applies nothing. Empty: none.
     state_file: Text = String::new();
 }

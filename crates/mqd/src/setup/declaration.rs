@@ -1,0 +1,201 @@
+//! Applies a state that a broker's configuration declares, if it differs from the one with which the broker last started.
+//!
+//! A restart must undo nothing that operators have changed since, but a reverted file must take effect. So each broker keeps
+//! the digest of its last version in its data directory. A broker without one, such as a new or replaced broker, may have
+//! been given an old version. It consults the cluster's list of applied versions instead, and applies none of them again.
+
+use super::{may_pass, pause};
+use crate::config::Config;
+use anyhow::{Context, ensure};
+use mq_broker::BrokerSession;
+use mq_broker::access::{APPLIED_FILES, Change};
+use mq_broker::api::Error;
+use mq_broker::auth::Hash;
+use mq_management::definitions::{Import, ImportOptions, Report, StateOptions};
+use mq_notation::json_record::encode_hex;
+use mq_notation::state_file::is_json;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// For how long a cluster that is in use waits for its controller, before the declaration counts as failed.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How often a refused change is tried again. It may only have crossed the same change from another broker.
+const CONFLICTS_MAX_COUNT: usize = 3;
+/// How many lines of a report a message names.
+const SHOWN_LINES_COUNT: usize = 5;
+/// Stands for the digest until a version is applied completely, so that a return to the previous version is applied too.
+const INCOMPLETE: &str = "incomplete";
+
+/// One version of a declared state. Each source of such states has its own `digest_file`, and is independent of the others.
+pub(super) struct Declaration {
+    /// What the log calls the source.
+    pub(super) name: String,
+    /// The name of the file in the data directory that has the digest of the source's last version.
+    pub(super) digest_file: &'static str,
+    /// A state file in TOML, or RabbitMQ definitions in JSON.
+    pub(super) text: String,
+    /// The passwords and the scope of a text in TOML.
+    pub(super) options: StateOptions,
+    /// What an operator can do if the state can delete records, or has definitions that mq does not support.
+    pub(super) advice_on_losses: String,
+}
+
+/// What has become of a [`Declaration`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The declaration was applied, now or earlier.
+    Current,
+    /// The broker has no digest of its own, and the cluster has applied a later declaration than this one.
+    Superseded,
+}
+
+/// True for a standby and for a restore. Both need an empty cluster and bring the state with them, so nothing may be applied.
+pub(super) fn is_state_from_backup(session: &BrokerSession, config: &Config, is_founding: bool) -> bool {
+    session.image().catalog.restore.is_some() || (is_founding && !config.store.restore_url.is_empty())
+}
+
+impl Declaration {
+    /// # Errors
+    /// The state is invalid or has losses, or the controller does not answer. The next start tries again.
+    pub(super) async fn apply_if_changed(
+        &self,
+        session: &BrokerSession,
+        data_dir: &Path,
+        is_founding: bool,
+    ) -> anyhow::Result<Outcome> {
+        let cluster_id = session.image().cluster_id.clone();
+        let digest = self.digest_with_passwords(&cluster_id);
+        let digest_file = DigestFile { path: data_dir.join(self.digest_file), cluster_id };
+        if !is_founding && digest_file.read()?.is_some_and(|last| last == digest) {
+            return Ok(Outcome::Current);
+        }
+
+        let begun = Instant::now();
+        let mut conflicts_count = 0;
+        let outcome = loop {
+            let error = match self.attempt(session, &digest_file, is_founding).await {
+                Ok(outcome) => break outcome,
+                Err(error) => error,
+            };
+            match error.downcast_ref::<Error>() {
+                Some(error) if may_pass(error) && (is_founding || begun.elapsed() < PATIENCE) => {}
+                Some(_) if conflicts_count < CONFLICTS_MAX_COUNT => conflicts_count += 1,
+                _ => return Err(error),
+            }
+            pause().await;
+        };
+        digest_file.write(&digest)?;
+        Ok(outcome)
+    }
+
+    /// Identifies the text in the cluster's list, however an editor has ended its lines.
+    fn version(&self) -> u64 {
+        let lines = Vec::from_iter(self.text.trim_end().lines().map(str::trim_end));
+        let hash = Hash::Sha256.of(lines.join("\n").as_bytes());
+        u64::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
+    }
+
+    /// Differs also if only a password has changed, so that a restart rotates it.
+    fn digest_with_passwords(&self, salt: &str) -> String {
+        let mut secret = self.version().to_be_bytes().to_vec();
+        for password in self.options.passwords.values() {
+            secret.extend(Hash::Sha256.of(password.as_bytes()));
+        }
+        encode_hex(&Hash::Sha256.of_secret(&secret, salt.as_bytes()))
+    }
+
+    async fn attempt(
+        &self,
+        session: &BrokerSession,
+        digest_file: &DigestFile,
+        is_founding: bool,
+    ) -> anyhow::Result<Outcome> {
+        // The check comes first, because it brings this broker's metadata up to date.
+        let mut import = self.check(session).await?;
+        let version = self.version();
+        let access = session.image().access.clone();
+        if digest_file.read()?.is_none() && access.applied_files.contains(&version) {
+            let is_matched = import.steps_count() == 0 && import.report.problems.is_empty();
+            let is_current = is_matched || access.applied_files.last() == Some(&version);
+            return Ok(if is_current { Outcome::Current } else { Outcome::Superseded });
+        }
+
+        digest_file.write(INCOMPLETE)?;
+        let Report { problems, losses, .. } = &import.report;
+        ensure!(problems.is_empty(), "{}", summary(problems));
+        ensure!(losses.is_empty(), "{}; {}", summary(losses), self.advice_on_losses);
+        if is_founding {
+            import.enforce_logins(&session.image().access);
+        }
+        self.log(&import.report);
+
+        let mut next = 0;
+        while next < import.steps_count() {
+            next = import.apply_for_a_while(session, next).await?;
+            tracing::info!("{}: {next} of {} steps are done", self.name, import.steps_count());
+        }
+        if session.image().has(APPLIED_FILES) {
+            session.access().change(Change::NoteAppliedFile(version), false).await?;
+        }
+        Ok(Outcome::Current)
+    }
+
+    async fn check(&self, session: &BrokerSession) -> Result<Import, Error> {
+        let file = self.text.clone().into();
+        if !is_json(&self.text) {
+            return Import::check_state(session, file, self.options.clone()).await;
+        }
+        // As in RabbitMQ, definitions that are loaded at startup replace the users of the same names.
+        let options = ImportOptions { into_host: None, allows_collisions: true, is_startup: true };
+        let mut import = Import::check(session, file, options).await?;
+        import.refuse_deletions(session).await?;
+        Ok(import)
+    }
+
+    fn log(&self, report: &Report) {
+        report.notes.iter().for_each(|note| tracing::info!("{}: {note}", self.name));
+        if !report.unlisted.is_empty() {
+            tracing::warn!(
+                "{} lacks these objects, which are kept: {}",
+                self.name,
+                summary(&report.unlisted)
+            );
+        }
+    }
+}
+
+/// The file with the digest of the version with which this broker last started.
+struct DigestFile {
+    path: PathBuf,
+    /// A directory that was emptied with `rm *` keeps its hidden files, whose digests say nothing about a new cluster.
+    cluster_id: String,
+}
+
+impl DigestFile {
+    fn read(&self) -> anyhow::Result<Option<String>> {
+        let bytes = match fs::read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(|| format!("could not read {}", self.path.display()))?,
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let own = text.trim_end().rsplit_once(' ').filter(|(cluster_id, _)| *cluster_id == self.cluster_id);
+        Ok(own.map(|(_, digest)| digest.to_owned()))
+    }
+
+    fn write(&self, digest: &str) -> anyhow::Result<()> {
+        let write = || {
+            mq_broker::tls::replace_file(&self.path, &format!("{} {digest}\n", self.cluster_id), 0o600)?;
+            File::open(self.path.parent().expect("the file is in the data directory"))?.sync_all()
+        };
+        write().with_context(|| format!("could not write {}", self.path.display()))
+    }
+}
+
+/// The first lines of a report, as one line.
+pub(super) fn summary(lines: &[String]) -> String {
+    let (shown, others) = lines.split_at(lines.len().min(SHOWN_LINES_COUNT));
+    let more = if others.is_empty() { String::new() } else { format!("; and {} more", others.len()) };
+    shown.join("; ") + &more
+}
