@@ -492,7 +492,8 @@ impl VirtualHost {
     }
 
     async fn remove(&self, queue: &ResolvedQueue) -> Result<(), Error> {
-        self.change(&queue.group, QueueAction::Delete(queue.id)).await
+        let deleted = self.exchanges.broker.delete_queue(self.session.session(), &self.name, queue).await;
+        deleted.inspect_err(|error| self.session.count_rejection(error))
     }
 
     async fn counts(&self, queue: &ResolvedQueue) -> Result<Counts, Error> {

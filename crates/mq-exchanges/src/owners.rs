@@ -4,7 +4,6 @@
 //! queues may be deleted, but never passed over: its consumers learn of a deletion, and would not learn of a gap.
 
 use mq_broker::amqp::TrustedBroker;
-use mq_broker::controller::QueueAction;
 use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::queues::ConsumerId;
 use mq_broker::{ResolvedQueue, Session};
@@ -101,7 +100,7 @@ impl Owners {
         futures::future::join_all(waits).await;
 
         for (_, queue) in due {
-            if self.broker.change(&session, "", &queue.group, QueueAction::Delete(queue.id)).await.is_err() {
+            if self.broker.delete_queue(&session, "", &queue).await.is_err() {
                 return;
             }
         }

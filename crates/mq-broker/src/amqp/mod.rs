@@ -23,7 +23,7 @@ pub use delay::Delay;
 pub use delayed_messages::DelayedMessages;
 pub(crate) use exchange_calls::AttachedExchanges;
 pub use exchange_calls::{DeadLetter, DueMessage, ExchangeCalls, QueuedCopies};
-pub(crate) use foreign_records::{ending_topics, keep_topic, keep_topics_of_groups};
+pub(crate) use foreign_records::{keep_topic, keep_topics_of_groups};
 pub use mq_controller::hosts;
 pub use mq_model::amqp::*;
 pub use mq_model::pattern::PartialPattern;

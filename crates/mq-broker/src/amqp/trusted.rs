@@ -79,7 +79,7 @@ impl TrustedBroker {
         (owner, client.owning(owner))
     }
 
-    /// Changes queues, exchanges or bindings. The audit log names `client`.
+    /// Declares or changes queues, exchanges or bindings. The audit log names `client`.
     pub async fn change(
         &self,
         client: &Session,
@@ -88,6 +88,16 @@ impl TrustedBroker {
         action: QueueAction,
     ) -> Result<(), Error> {
         self.queues.change_queues(&Caller::new(client.clone()), host, name, action).await
+    }
+
+    /// Deletes a queue with its messages. The audit log names `client`.
+    pub async fn delete_queue(
+        &self,
+        client: &Session,
+        host: &str,
+        queue: &ResolvedQueue,
+    ) -> Result<(), Error> {
+        self.queues.delete_queue(&Caller::new(client.clone()), host, queue).await
     }
 
     /// Deletes a queue whose last consumer has ended. A durable backlog goes to the trash. The audit log names `client`.

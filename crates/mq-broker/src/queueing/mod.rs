@@ -29,7 +29,7 @@ pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription, WorkerOptions};
 
-use crate::amqp::{AttachedExchanges, ending_topics, keep_topics_of_groups};
+use crate::amqp::{AttachedExchanges, keep_topics_of_groups};
 use crate::api::Error;
 use crate::audit::{audit_metadata_change, audited};
 use crate::coordination::coordinators::Coordinators;
@@ -96,6 +96,7 @@ impl Queues {
         *self.is_stop_expected.borrow() || self.node.condition().withdrawal().is_some()
     }
 
+    /// Makes any change but the deletion of one queue, which [`Queues::delete_queue`] does.
     pub(crate) async fn change_queues(
         &self,
         caller: &Caller,
@@ -103,11 +104,38 @@ impl Queues {
         name: &str,
         action: QueueAction,
     ) -> Result<(), Error> {
-        let ending = ending_topics(&self.node.images.current(), host, name, &action);
-        if !ending.is_empty() {
-            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, ending)).await?;
+        assert!(
+            !matches!(action, QueueAction::Delete(_)),
+            "deleting a queue must spare the topic of a group"
+        );
+        if matches!(action, QueueAction::DeleteHost(())) {
+            let declared = self.node.images.current().topology.hosts.get(host).map(|it| it.queues.clone());
+            let topic_ids = Vec::from_iter(declared.unwrap_or_default().values().map(DeclaredQueue::topic));
+            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, &topic_ids)).await?;
         }
+        self.request_change(caller, host, name, action).await
+    }
 
+    /// Deletes a queue. The topic of an AMQP queue stays if a group reads it.
+    pub(crate) async fn delete_queue(
+        &self,
+        caller: &Caller,
+        host: &str,
+        queue: &ResolvedQueue,
+    ) -> Result<(), Error> {
+        if queue.group == DeclaredQueue::GROUP {
+            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, &[queue.topic.id])).await?;
+        }
+        self.request_change(caller, host, &queue.group, QueueAction::Delete(queue.id)).await
+    }
+
+    async fn request_change(
+        &self,
+        caller: &Caller,
+        host: &str,
+        name: &str,
+        action: QueueAction,
+    ) -> Result<(), Error> {
         let adds_to_host = matches!(
             action,
             QueueAction::Declare(_)
@@ -138,8 +166,7 @@ impl Queues {
         };
         let has_backlog = is_kept(&self.node.images.current()) && self.may_have_backlog(caller, queue).await;
         if has_backlog {
-            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, vec![Arc::clone(&queue.topic)]))
-                .await?;
+            Box::pin(keep_topics_of_groups(&self.node, &self.coordinators, &[queue.topic.id])).await?;
         }
 
         // This broker may not know yet that another protocol has written to the topic, which must then stay.
@@ -147,7 +174,7 @@ impl Queues {
             && is_kept(&*self.node.router.confirmed_image(caller).await?)
             && self.has_room_in_trash(queue);
         if !goes_to_trash {
-            return self.change_queues(caller, host, &queue.group, QueueAction::Delete(queue.id)).await;
+            return self.delete_queue(caller, host, queue).await;
         }
 
         tracing::info!(topic = queue.topic.name, "moving an abandoned queue with a backlog to the trash");

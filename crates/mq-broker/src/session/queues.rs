@@ -168,7 +168,8 @@ impl QueueCalls<'_> {
             if queue.group == DeclaredQueue::GROUP || queue.topic.is_companion() { Delete } else { Describe };
         self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group))?;
         queue.wait_for_dead_letters(&self.client.parts.queues, &self.client.caller).await;
-        self.change_queues(&queue.group, QueueAction::Delete(queue.id)).await
+        let deleted = self.client.parts.queues.delete_queue(&self.client.caller, "", queue).await;
+        self.client.count_if_error(deleted)
     }
 
     /// The same as [`QueueCalls::delete`], as the deletion of a share group's offsets. Like that of a consumer group's, it
