@@ -5,7 +5,7 @@ use crate::delays::{self, Holders};
 use crate::message::{HiddenHeaders, Message, RecordOptions};
 use crate::routing;
 use crate::start::Exchanges;
-use crate::storing::Target;
+use crate::storing::{Target, without_copy};
 use bytes::Bytes;
 use mq_broker::amqp::{DeadLetter, QueuedCopies};
 use mq_broker::image::DeclaredQueue;
@@ -31,7 +31,7 @@ pub(crate) async fn republish(
 ) -> QueuedCopies {
     let routed = route(exchanges, letter).await?;
     let mut receipts = Vec::new();
-    for target in routed.targets.iter().filter(|target| !target.is_among(letter.stored_in)) {
+    for target in without_copy(&routed.targets, letter.stored_in) {
         if when_full == WhenFull::Wait {
             exchanges.prepare(target, &routed.message).await;
         }

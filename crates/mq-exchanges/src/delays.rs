@@ -3,6 +3,7 @@
 use crate::message::{DELAY, HiddenHeaders, Message, RecordOptions};
 use crate::routing;
 use crate::start::Exchanges;
+use crate::storing::without_copy;
 use mq_amqp_wire::Value;
 use mq_broker::amqp::{Delay, DueMessage};
 use mq_broker::image::{ActingUser, DELAYED_ROUTING, Image};
@@ -74,7 +75,7 @@ impl Exchanges {
 
         let (options, mut receipts) =
             (RecordOptions { hidden, moved: Some(record), ..Default::default() }, Vec::new());
-        for target in targets.iter().filter(|target| !target.is_among(stored_in)) {
+        for target in without_copy(&targets, stored_in) {
             self.prepare(target, &message).await;
             receipts.push(self.queue_copy(target, &message, &options));
         }

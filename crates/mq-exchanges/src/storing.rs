@@ -14,7 +14,7 @@ use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::partitioner::partition_for_key;
 use mq_types::{QuorumId, TopicId};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,12 +88,15 @@ pub(crate) fn client_options(message: &Message, route: &Route<'_>) -> RecordOpti
     RecordOptions { is_delayed: route.is_delayed, hidden, ..RecordOptions::default() }
 }
 
-impl Target<'_> {
-    /// Whether one of these partitions belongs to this queue.
-    pub(crate) fn is_among(&self, quorums: &[QuorumId]) -> bool {
-        self.topic.partitions.iter().any(|partition| quorums.contains(&partition.quorum))
-    }
+/// The targets that still need a copy, because an earlier attempt has stored none in their partitions.
+pub(crate) fn without_copy<'a, 't>(targets: &'a [Target<'t>], stored_in: &[QuorumId]) -> Vec<&'a Target<'t>> {
+    let stored_in = BTreeSet::from_iter(stored_in);
+    let has_copy =
+        |target: &Target<'_>| target.topic.partitions.iter().any(|it| stored_in.contains(&it.quorum));
+    targets.iter().filter(|target| !has_copy(target)).collect()
+}
 
+impl Target<'_> {
     /// Calls `take` with the message as a record of this queue.
     fn with_record<T>(
         &self,
