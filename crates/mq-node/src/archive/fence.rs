@@ -7,13 +7,14 @@ use mq_auth::Session;
 use mq_model::archive::FAILOVER;
 use mq_model::controller::ArchiveAction;
 use mq_model::image::Successor;
+use mq_types::Backoff;
 use std::time::Duration;
 
 /// How long a start waits for the store. An outage of the store must not keep a healthy primary down.
 const STORE_WAIT: Duration = Duration::from_secs(5);
 
-/// The pause before the notice is sent to the controller again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The pauses before the notice is sent to the controller again.
+const BACKOFF: Backoff = Backoff { first_ms: 100, max_ms: 1_000 };
 
 /// Returns when this broker's metadata has the fence, if the store shows one.
 pub(crate) async fn heed_fence(node: &Node) {
@@ -24,11 +25,13 @@ pub(crate) async fn heed_fence(node: &Node) {
     );
 
     let caller = Caller::new(Session::local("archive"));
+    let mut pause_ms = 0;
     while node.images.current().catalog.is_news(&notice) {
         let request = ArchiveAction::NoteSuccessor(notice.clone()).into();
         if let Err(error) = node.router.change_metadata(&caller, None, request).await {
             tracing::warn!("waiting for the controller to record the fence: {error}");
-            tokio::time::sleep(RETRY_PAUSE).await;
+            pause_ms = BACKOFF.next_ms(pause_ms);
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
     }
 }
