@@ -9,10 +9,20 @@ use crate::running::{
 use mq_broker::queues::{DELIVER_AT_HEADER, Verdict};
 use mq_broker::{Broker, QueueDefaults, wall_ms};
 use mq_exchanges::{Exchanges, QueueDeclaration, VirtualHost};
+use mq_testkit::Running;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, Offset, QuorumId};
 
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "65536");
+
+/// Starts a broker whose built-in retention has expired for every record.
+async fn start_expiring_at_once() -> Running {
+    start_with(&|options| {
+        options.retention_interval_ms = 100;
+        options.retention_ms_default = 1;
+    })
+    .await
+}
 
 fn log_start(broker: &Broker, topic: &str) -> u64 {
     client(broker).view(resolved(broker, topic, 0).quorum).expect("it is here").log_start.0
@@ -28,11 +38,7 @@ async fn fill(broker: &Broker, topic: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_reminder_is_carried_forward_unseen_and_can_still_be_recalled() {
-    let broker = start_with(&|options| {
-        options.retention_interval_ms = 100;
-        options.retention_ms_default = 1;
-    })
-    .await;
+    let broker = start_expiring_at_once().await;
     create_with(&broker, "jobs", 1, &[SMALL_SEGMENTS]).await.unwrap();
     let jobs = queue(&broker, "jobs", &[]).await;
     let due_ms = (wall_ms() + 30 * 86_400_000).to_string();
@@ -57,11 +63,7 @@ async fn an_expired_reminder_is_carried_forward_unseen_and_can_still_be_recalled
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_and_a_stream_keep_no_expired_record() {
-    let broker = start_with(&|options| {
-        options.retention_interval_ms = 100;
-        options.retention_ms_default = 1;
-    })
-    .await;
+    let broker = start_expiring_at_once().await;
     let host = VirtualHost::open(&Exchanges::start(&broker), &client(&broker), "/");
     for topic in ["shared", "streamed", "queued"] {
         create_with(&broker, topic, 1, &[]).await.unwrap();
