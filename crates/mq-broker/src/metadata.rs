@@ -6,14 +6,14 @@ use mq_model::controller::{Reply, Request};
 use mq_node::Node;
 use mq_node::forward::Caller;
 
-/// What a client that adds partitions has accepted.
+/// The moves of keys to other partitions that a client accepts when it adds partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyMoves {
-    /// Nothing.
+    /// The client has accepted no moves.
     Unconfirmed,
-    /// That the keys of a compacted topic move, as they do in Kafka.
+    /// The keys of a compacted topic may move, as they do in Kafka.
     AsInKafka,
-    /// That keys move, while the producers are stopped.
+    /// Any keys may move, because the producers are stopped.
     Confirmed,
 }
 

@@ -10,7 +10,7 @@ use mq_node::wall_ms;
 use mq_types::queue_header::DELIVER_AT_HEADER;
 use mq_types::{Batch, Compression, queue_header};
 
-/// What the keys of the checked headers begin with.
+/// The common prefix of the checked headers' keys.
 const KEY_PREFIX: &[u8] = b"mq-";
 /// A compressed batch is examined only up to this size, because no budget counts the memory of its records.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;

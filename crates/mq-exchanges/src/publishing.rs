@@ -225,9 +225,11 @@ impl VirtualHost {
             );
         }
         self.authorize_route(image, &message.exchange, &route)?;
-        match host.filter(|_| route.is_delayed && delays::is_held(image, message)) {
-            Some(host) => Box::pin(self.route_until_held(image, host, &route, message)).await.map(Some),
-            None => Ok(Some(route)),
+        match host {
+            Some(host) if route.is_delayed && delays::is_held(image, message) => {
+                Box::pin(self.route_until_held(image, host, &route, message)).await.map(Some)
+            }
+            _ => Ok(Some(route)),
         }
     }
 

@@ -106,7 +106,7 @@ pub enum CopyPlacement {
         /// The number of partitions of the target.
         partition_count: i32,
     },
-    /// It is the partition that the copy was read from.
+    /// A copy goes to the partition that it was read from.
     SourcePartition,
 }
 

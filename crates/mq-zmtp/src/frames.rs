@@ -99,7 +99,8 @@ impl Decoder {
             }
             if self.is_skipping && flags & COMMAND == 0 {
                 input.advance(input.len() - rest.len());
-                (self.is_skipping, self.skipped_bytes) = (flags & MORE != 0, size_bytes);
+                self.is_skipping = flags & MORE != 0;
+                self.skipped_bytes = size_bytes;
                 continue;
             }
             if rest.len() < size_bytes as usize {

@@ -120,8 +120,10 @@ async fn send_pongs(
 
 impl Sender<'_> {
     async fn run(mut self) -> Result<Infallible, End> {
-        let (mut memory, mut late_at): (Option<RequestPermit>, _) = (None, Instant::now() + MESSAGE_WAIT);
-        let (budget, mut large_memory) = (&self.pool.request_budget, None);
+        let budget = &self.pool.request_budget;
+        let mut memory: Option<RequestPermit> = None;
+        let mut large_memory = None;
+        let mut late_at = Instant::now() + MESSAGE_WAIT;
         loop {
             let topic = self.broker.topic(self.topic).map_err(End::Refused)?;
             let config = TopicConfig::of(&topic).waiving_default_size_limit(true);
@@ -129,7 +131,8 @@ impl Sender<'_> {
                 (config.max_message_bytes as usize).min(self.pool.limits.request_bytes_max);
             let memory_for =
                 |size_bytes: usize| (size_bytes + 2 * READ_BYTES_MAX).min(budget.message_bytes_max());
-            let (ordinary_bytes, held_before) = (memory_for(ORDINARY_BYTES), self.held_bytes());
+            let ordinary_bytes = memory_for(ORDINARY_BYTES);
+            let held_before = self.held_bytes();
             // Most rounds of a slow sender need no permit.
             let mut outcome = self.read(FREE_BYTES);
             if memory.is_none() && self.held_bytes() >= FREE_BYTES {
@@ -243,7 +246,8 @@ impl Sender<'_> {
     }
 
     fn report_skipped(&self, error: &Error) {
-        let (address, topic) = (self.connection.session.address, self.topic);
+        let address = self.connection.session.address;
+        let topic = self.topic;
         self.pool.warn(&format!(
             "a message of the ZeroMQ socket at {address} is discarded, because topic {topic} cannot store it: {error}"
         ));

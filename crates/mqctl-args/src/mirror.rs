@@ -83,7 +83,7 @@ pub struct Mirror {
     pub output: OutputArgs,
 }
 
-/// What a mirror may be unable to copy, at the risk of records that are deleted or skipped in mq.
+/// Settings or state that a mirror may be unable to copy, at the risk of records that are deleted or skipped in mq.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Omission {
     /// Kafka's retention, where it is longer than mq's or cannot be read; the mirror then does not raise mq's

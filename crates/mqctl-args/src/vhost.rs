@@ -107,7 +107,7 @@ pub struct PolicySet {
 pub struct PolicyDelete {
     /// The name of the policy
     pub name: String,
-    /// Do not ask for confirmation if its queues can lose existing messages without it
+    /// Do not ask for confirmation, even if deleting the policy lowers a queue's limits and can delete existing messages
     #[arg(short, long)]
     pub yes: bool,
     /// Only check whether it could be deleted

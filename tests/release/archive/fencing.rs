@@ -1,4 +1,4 @@
-//! There is one primary: a promotion fences the former one unless it is a rehearsal.
+//! A promotion fences the former primary unless it is a rehearsal, so that only one cluster accepts writes.
 
 use super::standby::{archive_of, contents, pair, run, wait_for_status};
 use super::{remarks, restart};
@@ -30,7 +30,8 @@ fn a_promotion_beside_a_primary_that_may_be_running_needs_a_decision() {
     }
     let mut request = v1::PromoteStandbyRequest::default();
     assert!(standby.grpc(0).call_once(&request).unwrap_err().message().contains("may still be running"));
-    (request.fence, request.rehearsal) = (true, true);
+    request.fence = true;
+    request.rehearsal = true;
     assert!(standby.grpc(0).call_once(&request).unwrap_err().message().contains("cannot be combined"));
     assert!(role(&standby).contains("is a standby"));
 

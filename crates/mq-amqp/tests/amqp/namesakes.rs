@@ -60,7 +60,8 @@ async fn a_topic_ends_with_its_queue_unless_another_port_has_written_to_it() {
 async fn a_topic_outlives_its_queue_if_another_queue_or_a_group_reads_it() {
     for ending in ["queue.delete", "the API", "expiry", "the last consumer"] {
         let running = start().await;
-        let (mut client, local) = (running.connect().await, running.local());
+        let mut client = running.connect().await;
+        let local = running.local();
         let names = ["own", "queued", "grouped"];
         for name in names {
             let mut declaration = declare(name, false, &[]);

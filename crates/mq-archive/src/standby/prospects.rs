@@ -37,7 +37,7 @@ pub enum Rival {
     },
     /// Another standby of the same primary was promoted.
     Successor {
-        /// That cluster's own archive.
+        /// The archive of the promoted cluster.
         archive_id: String,
     },
 }

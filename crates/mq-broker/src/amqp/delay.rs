@@ -1,4 +1,4 @@
-//! What is stored with a message that an exchange holds back, and which queues the message may enter when it is due.
+//! The route that is stored with a message that an exchange holds back, and the queues that the message may enter when due.
 
 use super::{Names, header};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ const HOST_HEADER: &str = "mq-delay-host";
 const EXCHANGE_HEADER: &str = "mq-delay-exchange";
 const USER_HEADER: &str = "mq-delay-user";
 
-/// What is needed to route a message when it is due.
+/// The exchange and the user with which a delayed message is routed when it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delay {
     /// The virtual host.
@@ -67,7 +67,8 @@ impl Delay {
         exchange: &str,
         queue: &str,
     ) -> bool {
-        let (host, names) = (&self.host, Names::new(authority, image));
+        let host = &self.host;
+        let names = Names::new(authority, image);
         let is_guarded = host == DEFAULT_HOST
             && authority.mode() == Mode::Enforce
             && authority.host_has_permissions(host)

@@ -1,7 +1,7 @@
 //! Stores the messages that an `x-delayed-message` exchange holds back, until they are due and get routed.
 //!
-//! They are scheduled records in one companion for the whole cluster, which accompanies no topic. Its leader's broker hands
-//! each to the exchanges when it is due (`queueing/due_messages`).
+//! Delayed messages are scheduled records in one companion for the whole cluster, which accompanies no topic. The broker that
+//! leads the companion hands each message to the exchanges when it is due (`queueing/due_messages`).
 
 use super::delay::Delay;
 use crate::api::Error;

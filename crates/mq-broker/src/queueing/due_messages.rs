@@ -1,7 +1,7 @@
 //! Hands the messages of `x-delayed-message` exchanges back to the exchanges when they are due.
 //!
-//! They move as dead letters do: a message is settled once its copies are stored, and while one of its queues cannot be
-//! reached, the others get no second copy.
+//! Due messages move as dead letters do: a message is settled once its copies are stored, and while one of its queues cannot
+//! be reached, the others get no second copy.
 
 use super::maintenance::Maintenance;
 use super::{QueuePartition, Receipt};

@@ -104,7 +104,7 @@ impl<'a> BackupCalls<'a> {
         Ok(keep_ms)
     }
 
-    /// Whatever deletes a data directory, such as the removal of a container, would delete the backups inside it too.
+    /// Backups inside a data directory would be deleted with it, for example when a container is removed.
     pub(super) fn check_store_outlives_data(self) -> Result<(), Error> {
         let stores = self.stores();
         match &stores.location {

@@ -39,7 +39,10 @@ impl<'a> ConfigCalls<'a> {
     /// The topic that keeps the client from creating one of this name, and whether the client may see its settings.
     pub fn of_taken_name(self, name: &str) -> Option<(Arc<Topic>, bool)> {
         let allows = |operation| self.client.permissions().allows(Permission::topic(operation, name));
-        let topic = self.client.look_up_topic(name).ok().filter(|_| allows(Operation::Create))?;
+        let topic = self.client.look_up_topic(name).ok()?;
+        if !allows(Operation::Create) {
+            return None;
+        }
         Some((topic, allows(Describe)))
     }
 

@@ -368,7 +368,7 @@ impl QueueCalls<'_> {
         (on_topic, topic): (Right, &str),
         group: (Right, &str),
     ) -> Result<(), Error> {
-        // These messages are bound for the queues of all users, so no rule for a topic may expose them.
+        // Delayed messages are bound for the queues of all users, so no rule for a topic may expose them.
         if topic == DELAYED_MESSAGES_TOPIC && on_topic != Describe {
             self.client.require(Permission::cluster(Alter))?;
         }
@@ -451,7 +451,8 @@ impl QueueCalls<'_> {
 
 /// Refuses another `start` for a queue that has started. It would neither skip the backlog nor deliver earlier records.
 fn check_start(queue: &ResolvedQueue, set: &BTreeMap<String, String>) -> Result<(), Error> {
-    let (topic, group) = (&queue.topic.name, &queue.group);
+    let topic = &queue.topic.name;
+    let group = &queue.group;
     let advice = match (set.get("start").map(String::as_str), queue.config().starts_at_latest) {
         (Some("latest"), false) => format!("to skip its backlog, run `mqctl queue purge {topic} {group}`"),
         (Some("earliest"), true) => {

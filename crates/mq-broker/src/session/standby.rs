@@ -15,7 +15,7 @@ pub struct PromotionOptions {
     pub backup_number_min: u64,
     /// See [`Promotion::accepts_incomplete`].
     pub accepts_incomplete: bool,
-    /// What becomes of the former primary.
+    /// Whether the former primary is fenced.
     pub fencing: Fencing,
 }
 

@@ -71,7 +71,7 @@ impl BrokerSession {
         ConfigCalls { client: self, operation: AlterConfigs }
     }
 
-    /// What changes of configs can delete.
+    /// Counts of the records that a change of configs can delete.
     pub fn deletions(&self) -> super::DeletionCalls<'_> {
         super::DeletionCalls::new(self)
     }

@@ -12,7 +12,8 @@ async fn a_backup_does_not_wait_for_a_topic_that_is_purged_meanwhile() {
     let catalog = async || session.backups().overview().await.expect("it is allowed").catalog;
 
     for round in 0..3 {
-        let (backup, topics) = (format!("backup-{round}"), ["a", "b", "c", "d", "e", "f"]);
+        let backup = format!("backup-{round}");
+        let topics = ["a", "b", "c", "d", "e", "f"];
         for topic in topics {
             create(&broker, topic, 1).await;
         }

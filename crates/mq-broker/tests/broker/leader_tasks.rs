@@ -17,7 +17,8 @@ const BACKLOG_COUNT: usize = 20 * STEP_COUNT;
 async fn transfer_while_copying(cluster: &Cluster, source: &ResolvedPartition) {
     let broker = &cluster[cluster.leader(source.quorum).await];
     let view = |quorum| client(broker).view(quorum).expect("every broker has a replica");
-    let (first_term, target) = (view(source.quorum).term, resolved(broker, "target", 0).quorum);
+    let first_term = view(source.quorum).term;
+    let target = resolved(broker, "target", 0).quorum;
     wait_until("the first step is stored", || view(target).high_watermark.0 > 0).await;
     eventually(async || {
         let session = client(broker);
@@ -67,9 +68,11 @@ async fn a_transfer_repeats_at_most_one_step_of_dead_letters() {
 async fn a_transfer_repeats_at_most_one_step_of_scheduled_records() {
     let cluster = start_three().await;
     let topic = cluster.create("target", Some(3)).await;
-    let (session, to) = (client(&cluster[1]), resolved(&cluster[1], "target", 0));
+    let session = client(&cluster[1]);
+    let to = resolved(&cluster[1], "target", 0);
     // The records become due together, so that they form a backlog.
-    let (due_ms, mut last) = (wall_ms() + 3_000, None);
+    let due_ms = wall_ms() + 3_000;
+    let mut last = None;
     for number in 0..BACKLOG_COUNT {
         let value = Some(number.to_string().into());
         let record = Record { offset: Offset(0), timestamp_ms: 1, key: None, value, headers: Vec::new() };

@@ -1,4 +1,4 @@
-//! One reader's progress, or the lack of it, costs no other reader a record.
+//! Retention and cleanup: a reader's progress, or the lack of it, costs no other reader a record.
 
 use crate::cluster::new_cluster;
 use crate::groups::commit;

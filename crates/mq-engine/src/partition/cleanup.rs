@@ -31,7 +31,7 @@ pub(super) struct Cleanup<'a> {
     pub(super) needs: Option<Needs<'a>>,
 }
 
-/// What one pass of retention does.
+/// The decisions of one pass of retention.
 pub(super) struct Plan {
     pub(super) log_start: Offset,
     /// The end of further records that may be deleted if no group needs them.

@@ -346,7 +346,7 @@ impl Queues {
         Control::Queues(announce_copies(originals))
     }
 
-    /// What the queues need of this log; `None`: that is not known, because a queue is about to begin or to go back.
+    /// The records of this log that the queues need; `None`: unknown, because a queue is about to begin or to go back.
     pub(super) fn needs<'a>(&'a self, topic: &'a TopicState, segments: &'a Segments) -> Option<Needs<'a>> {
         let has_queues = !topic.queues.is_empty() || self.state.queue_ids().next().is_some();
         let are_all_open = topic.queues.iter().all(|queue| self.state.is_open(queue.id));

@@ -11,7 +11,7 @@ use std::ops::Range;
 /// Records are appended again if their queue needs no more than one in so many of the records that they pin.
 const PINNING_ONE_IN: u64 = 4;
 
-/// What the queues need of a log.
+/// The records of a log that its queues still need.
 pub(super) struct Needs<'a> {
     state: &'a QueueState,
     topic: &'a TopicState,

@@ -149,7 +149,8 @@ async fn the_topic_of_an_exclusive_queue_is_not_listed() {
 async fn partitions_are_added_to_a_compacted_topic_but_not_under_a_queue_with_key_order() {
     let running = start().await;
     running.create("t", 1).await;
-    let (session, mut client) = (running.local(), running.connect().await);
+    let session = running.local();
+    let mut client = running.connect().await;
     let set = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let compact =
         Request::AlterTopicConfigs { name: "t".to_owned(), set, unset: Vec::new(), validate_only: false };

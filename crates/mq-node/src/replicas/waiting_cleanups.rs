@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
 
-/// What the engines have asked for. There is at most one entry for each partition that this broker has led.
+/// The cleanups that the engines have asked for: at most one for each partition that this broker has led.
 #[derive(Default)]
 pub struct WaitingCleanups {
     settled_until: Mutex<BTreeMap<QuorumId, Offset>>,

@@ -37,7 +37,7 @@ const TERMINATED_EXIT_CODE: i32 = 143;
 /// How long the last commit or ack may take after SIGTERM.
 const TERMINATE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What a member or a worker does with a record before it commits or acknowledges it.
+/// The handling of a record before a member commits it or a worker acknowledges it.
 enum Handler {
     Print(Destination),
     Exec(Executor),

@@ -45,7 +45,7 @@ pub struct Topic {
     pub configs_updated: Vec<String>,
     /// The configs that have other values in mq than in Kafka, although mq supports Kafka's.
     pub configs_differing: Vec<String>,
-    /// Those of `configs_differing` with which mq deletes records that Kafka keeps.
+    /// The configs in `configs_differing` with which mq deletes records that Kafka keeps.
     pub configs_keeping_less: Vec<String>,
     /// Why the configs could not be compared or updated.
     pub configs_error: Option<String>,

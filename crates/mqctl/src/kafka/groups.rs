@@ -134,7 +134,8 @@ impl Kafka {
     /// A broker lists only the groups that it coordinates, and nobody reports those whose coordinator is missing or has moved.
     /// Errors that may pass are recorded in the result.
     async fn try_groups(&self) -> Result<Groups, KafkaError> {
-        let (mut groups, coordinators) = (Groups::default(), self.coordinators());
+        let coordinators = self.coordinators();
+        let mut groups = Groups::default();
         let mut outcomes = Vec::new();
         for broker in self.brokers() {
             outcomes.push(self.add_groups(&broker, &mut groups).await);

@@ -32,7 +32,7 @@ pub(super) enum OnChange {
     Copy,
 }
 
-/// What becomes of each kind of change.
+/// The treatment of each kind of config change.
 #[derive(Clone, Copy)]
 pub(super) struct Policy {
     /// A change with which Kafka keeps records that mq would delete.

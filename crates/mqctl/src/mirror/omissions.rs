@@ -56,7 +56,8 @@ pub(super) fn omissions(args: &Mirror, groups: &Groups, topics: &[TopicCopy]) ->
 }
 
 fn shorter_retention(topic: &TopicCopy) -> Option<String> {
-    let (name, summary) = (&topic.source.name, &topic.summary);
+    let name = &topic.source.name;
+    let summary = &topic.summary;
     if let Some(error) = &summary.configs_error {
         return Some(format!("{name}: mq may delete records that Kafka keeps: {error}; remove the cause"));
     }

@@ -41,7 +41,7 @@ pub(crate) struct Outcome {
     /// `None`: ACLs were not requested, or the run was interrupted.
     pub(crate) acls: Option<anyhow::Result<Acls>>,
     pub(crate) not_copied: Vec<String>,
-    /// What mq lacks although the operator has not accepted that, with the remedies.
+    /// The omissions that the operator has not accepted, each with its remedy.
     pub(crate) omissions: Vec<String>,
     pub(crate) is_interrupted: bool,
 }

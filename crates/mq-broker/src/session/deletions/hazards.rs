@@ -4,7 +4,7 @@ use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::Topic;
 use std::collections::BTreeMap;
 
-/// One way in which a change can delete records.
+/// A cause for which a change can delete records, and the records at risk.
 #[derive(Clone, Copy)]
 pub(super) struct Hazard<Records> {
     /// The subject of "can delete records".
@@ -15,24 +15,24 @@ pub(super) struct Hazard<Records> {
 /// The records of a topic that a change puts at risk.
 #[derive(Clone, Copy)]
 pub(super) enum TopicRecords {
-    /// All of them. Those above the age limit, if there is one, are deleted at once.
+    /// All stored records. Records above the age limit, if there is one, are deleted at once.
     Stored { age_ms_max: Option<i64>, spares_unsettled: bool },
-    /// Those that every queue has settled.
+    /// The records that every queue has settled.
     Settled,
-    /// Those that a queue has not settled.
+    /// The records that a queue has not settled.
     Unsettled,
 }
 
 /// The records of a queue that a change puts at risk.
 #[derive(Clone, Copy)]
 pub(super) enum QueueRecords {
-    /// All of them, including dead letters.
+    /// All unsettled records, including dead letters.
     Unsettled,
-    /// All but the dead letters.
+    /// The unsettled records other than dead letters.
     Pending,
-    /// Those beyond the new length limits.
+    /// The records beyond the new length limits.
     Surplus,
-    /// Only those that are appended afterwards.
+    /// Only the records that are appended after the change.
     Future,
 }
 
@@ -46,7 +46,8 @@ fn select<Records, const COUNT: usize>(all: [(bool, &'static str, Records); COUN
 }
 
 pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecords>> {
-    let (before, after) = (TopicConfig::of(topic), TopicConfig::of(changed));
+    let before = TopicConfig::of(topic);
+    let after = TopicConfig::of(changed);
     let lag_ms = |config: &TopicConfig| config.compaction.map(|it| it.lag_ms_min);
     let tombstone_ms = |config: &TopicConfig| config.compaction.map(|it| it.delete_retention_ms);
 
@@ -77,12 +78,13 @@ pub(super) fn of_queue(
 ) -> Vec<Hazard<QueueRecords>> {
     let filter = after.get(QueueConfig::FILTER);
     let has_new_filter = filter.is_some() && filter != before.get(QueueConfig::FILTER);
-    let (before, after) = (QueueConfig::of(before), QueueConfig::of(after));
+    let before = QueueConfig::of(before);
+    let after = QueueConfig::of(after);
 
     // A record that overflows or fails becomes a dead letter, and is lost only if those are discarded.
     let discards = !after.keeps_dead_letters;
     let dropped = |limit: fn(&QueueConfig) -> Option<u64>| {
-        let dropping = |config: &QueueConfig| limit(config).filter(|_| !config.refuses_overflow);
+        let dropping = |config: &QueueConfig| if config.refuses_overflow { None } else { limit(config) };
         falls(dropping(&before), dropping(&after))
     };
     let is_shorter = dropped(|it| it.ready_records_max) || dropped(|it| it.bytes_max);

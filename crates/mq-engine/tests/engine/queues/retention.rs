@@ -1,4 +1,4 @@
-//! What retention and `cleanup.policy=acked` leave to queues and groups.
+//! The records that retention and `cleanup.policy=acked` keep for queues and groups.
 
 use super::{PLAIN, QUORUM, Queue, batch};
 use crate::disk::Disk;

@@ -25,7 +25,7 @@ use crate::{
 /// How often a pipe is checked for unread bytes. No event tells a writer that its pipe has become empty.
 const UNREAD_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What stdout is connected to.
+/// The kind of file that stdout is connected to.
 pub(super) enum Destination {
     /// A terminal or another device, or anything with `--auto-ack`. A record has arrived once it is written.
     Immediate,

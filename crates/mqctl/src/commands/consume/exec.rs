@@ -34,7 +34,7 @@ const NOT_RUNNABLE_STATUSES: [i32; 2] = [126, 127];
 /// The longest key that is passed in a variable. A command with too large an environment could not be started.
 const KEY_VARIABLE_BYTES_MAX: usize = 32 << 10;
 
-/// What a command has made of its record. A failure has its cause, and the end of the error output.
+/// The result of running the command for one record. A failure has its cause, and the end of the error output.
 pub(super) enum Outcome {
     Done,
     /// Another attempt may succeed.

@@ -1,4 +1,4 @@
-//! One run of the command of `consume --exec`: its input, its end, and the last of its error output.
+//! A single run of the command of `consume --exec`: its input, its end, and the last of its error output.
 
 use std::{
     collections::VecDeque,
