@@ -350,3 +350,10 @@ fn many_users_and_rules_survive_a_snapshot() {
         );
     }
 }
+
+#[test]
+fn a_snapshot_keeps_the_applied_files_of_a_cluster_without_users() {
+    let mut operator = at_level(Level::FIFTEENTH);
+    operator.ask(Request::ChangeAccess { change: Change::NoteAppliedFile(7), validate_only: false }).unwrap();
+    assert_eq!(Image::decode(&operator.image().encode()).unwrap().access.applied_files, [7]);
+}

@@ -12,3 +12,4 @@ mod queues;
 mod read;
 mod round_trips;
 mod server;
+mod state_scopes;
