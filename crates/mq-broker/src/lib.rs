@@ -71,7 +71,7 @@ pub use mq_platform::platform;
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;
 pub use produce::{Produce, QueuedBatch};
-pub use queue_headers::{check_queue_headers, check_queue_headers_of_batch};
+pub use queue_headers::check_queue_headers;
 pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, LockOrigin, Locked, Oversize, QueueDefaults, QueuePartition,
     Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription, WorkerOptions,

@@ -6,14 +6,15 @@
 use crate::api::{Error, invalid};
 use mq_model::config::TopicConfig;
 use mq_model::image::Topic;
-use mq_node::wall_ms;
+use mq_node::{Node, wall_ms};
+use mq_types::batch::BatchError;
 use mq_types::queue_header::DELIVER_AT_HEADER;
 use mq_types::{Batch, Compression, queue_header};
 
 /// The common prefix of the checked headers' keys.
 const KEY_PREFIX: &[u8] = b"mq-";
-/// A compressed batch is examined only up to this size, because no budget counts the memory of its records.
-const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
+/// A batch that decompresses to more than this is validated first, because only validation fits its size to the broker's memory.
+const UNVALIDATED_BYTES_MAX: usize = 4 << 20;
 
 /// Checks the headers of one record for a topic with these configs.
 ///
@@ -37,16 +38,20 @@ pub fn check_queue_headers<'a>(
 }
 
 /// Applies [`check_queue_headers`] to a batch that its producer has encoded. A malformed batch is left to its leader.
-///
-/// # Errors
-/// As for [`check_queue_headers`].
-pub fn check_queue_headers_of_batch(topic: &Topic, batch: &Batch) -> Result<(), Error> {
+pub(crate) fn check_queue_headers_of_batch(node: &Node, topic: &Topic, batch: &Batch) -> Result<(), Error> {
     // A second decompression would slow down producers of plain logs, on which these headers have no effect.
     if topic.queues.is_empty() && batch.compression() != Ok(Compression::None) {
         return Ok(());
     }
 
-    let Ok(mut records) = batch.records(DECOMPRESSED_BYTES_MAX) else { return Ok(()) };
+    let records = match batch.records(UNVALIDATED_BYTES_MAX) {
+        Err(BatchError::DecompressedTooLarge { .. }) => {
+            node.validate_and_compress(batch, &TopicConfig::of(topic), None)?;
+            batch.records(node.limits.decompressed_bytes_max)
+        }
+        records => records,
+    };
+    let Ok(mut records) = records else { return Ok(()) };
     if memchr::memmem::find(records.data(), KEY_PREFIX).is_none() {
         return Ok(());
     }

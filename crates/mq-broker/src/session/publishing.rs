@@ -3,6 +3,7 @@
 use super::BrokerSession;
 use crate::amqp::keep_topic;
 use crate::api::{Error, invalid};
+use crate::queue_headers::check_queue_headers_of_batch;
 use crate::queueing::{Receipt, publish_run};
 use mq_auth::Meter;
 use mq_model::access::Operation::Write;
@@ -12,7 +13,7 @@ use mq_model::queues::{Operation, Peek, Peeked, RECALLS, Recall, Selection};
 use mq_node::forward::calls;
 use mq_node::{ResolvedPartition, jittered, record_bytes};
 use mq_queues::RecordInfo;
-use mq_types::batch::Record;
+use mq_types::batch::{Batch, Record};
 use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -108,6 +109,14 @@ impl PublishCalls<'_> {
             ));
         }
         Ok(receipts)
+    }
+
+    /// Checks the headers for delay, time to live and priority in a batch that its producer has encoded.
+    ///
+    /// # Errors
+    /// A queue would not act on a header as the producer intends, or the batch is too large to be read.
+    pub fn check_queue_headers(self, topic: &Topic, batch: &Batch) -> Result<(), Error> {
+        check_queue_headers_of_batch(self.client.node(), topic, batch)
     }
 
     /// Waits until records could be queued, for a front end that is about to decompress some.

@@ -12,10 +12,7 @@ use crate::status::{Answer, Failure, counted, item_error, partly_appended};
 use futures::future::join_all;
 use mq_broker::api::{Acks, Durability, Error, Produced, invalid};
 use mq_broker::config::TopicConfig;
-use mq_broker::{
-    Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull, check_queue_headers,
-    check_queue_headers_of_batch,
-};
+use mq_broker::{Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull, check_queue_headers};
 use mq_port::Limits;
 use mq_port::grpc::time_left;
 use mq_proto::v1;
@@ -164,7 +161,7 @@ fn batches(
             check_own_producer(&batch)?;
             // A batch for a given offset is the copy of another log, which must be stored as it is.
             if request.expected_next_offset.is_none() {
-                check_queue_headers_of_batch(&partition.topic, &batch)?;
+                call.broker.publishing().check_queue_headers(&partition.topic, &batch)?;
             }
             Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
         }

@@ -127,3 +127,23 @@ async fn an_invalid_header_fails_no_concurrent_call_and_no_copy_of_a_log() {
     assert_eq!(futures::future::join_all(calls).await, [true, false].repeat(20));
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_batch_for_a_queue_is_checked_however_large_it_is_when_decompressed() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.queues().configure_queue(configure("g", "attempts.max", "9")).await.unwrap();
+    let value = vec![0; 5 << 20];
+    let produce = async |ttl: &str| {
+        let headers = &[("mq-ttl-ms", Some(ttl.as_bytes()))];
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord { value: Some(&value), headers, ..NewRecord::default() }).expect("it fits");
+        let kafka_batch = builder.finish(Compression::Zstd).to_bytes();
+        running.producer().produce(v1::ProduceRequest { kafka_batch, ..to_partition("t", 0, &[]) }).await
+    };
+
+    let refusal = produce("5s").await.unwrap_err();
+    assert!(refusal.message().starts_with("headers: mq-ttl-ms="), "{refusal}");
+    assert_eq!(produce("5000").await.unwrap().into_inner().partitions[0].base_offset, 0);
+    running.stop().await;
+}
