@@ -10,7 +10,7 @@ use http::HeaderMap;
 use mq_broker::api::{Error, invalid};
 use mq_broker::{KeyedAnswer, KeyedProduce, SentRecord, TopicPartition};
 use mq_proto::v1;
-use mq_types::batch::RecordHeader;
+use mq_types::batch::{Batch, RecordHeader};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
@@ -37,14 +37,25 @@ pub fn header_key(headers: &HeaderMap) -> Result<String, Error> {
     Ok(key.to_owned())
 }
 
-/// Whether a Produce request can be carried out as ProduceOnce. `producer` and `expected_next_offset` already prevent
-/// duplicates, and a keyed call builds its own batches and follows their leaders.
-pub(super) fn can_use_key(call: &Call, request: &v1::ProduceRequest) -> bool {
-    request.producer.is_none()
-        && request.expected_next_offset.is_none()
-        && request.kafka_batch.is_empty()
-        && request.leader_id == 0
-        && call.broker.keyed().are_available()
+/// Whether a call has the header, valid or not, at a level that has keys.
+pub(super) fn has_key(call: &Call, header_key: &Result<String, Error>) -> bool {
+    !header_key.as_ref().is_ok_and(String::is_empty) && call.broker.keyed().are_available()
+}
+
+/// Whether a request is stored only once without a key. Gateways add a key to every call, so it is no error on such a request.
+pub(super) fn prevents_duplicates(request: &v1::ProduceRequest) -> bool {
+    request.producer.is_some()
+        || request.expected_next_offset.is_some()
+        || Batch::decode(request.kafka_batch.clone()).is_ok_and(|batch| batch.producer().is_some())
+}
+
+/// The refusal of a key that would have no effect with `feature`.
+pub(super) fn unusable_key(feature: &str) -> Error {
+    let problem = format_args!(
+        "the header Idempotency-Key cannot prevent duplicates with {feature}; use a producer ID or ProduceOnce, or remove \
+         the header"
+    );
+    invalid("idempotency_key", problem)
 }
 
 pub(super) async fn produce_with_key(
@@ -53,6 +64,10 @@ pub(super) async fn produce_with_key(
     time_left: Option<Duration>,
     key: String,
 ) -> Answer<tonic::Response<v1::ProduceResponse>> {
+    // A keyed call builds its own batches, and follows their leaders.
+    if !request.kafka_batch.is_empty() || request.leader_id != 0 {
+        return Err(unusable_key("`kafka_batch` or `leader_id`").into());
+    }
     acks(request.acks)?;
     call.hold_after_pause().await;
     let to = TopicPartition {

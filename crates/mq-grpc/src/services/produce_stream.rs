@@ -4,6 +4,7 @@
 //! partition keep their order, and reads no further requests while the window is full. If a client sends but does not
 //! receive, its stream is ended.
 
+use super::keyed::{has_key, prevents_duplicates, unusable_key};
 use super::paced_requests::PacedRequests;
 use super::producer::{self, Submitted, payload_bytes};
 use super::response_stream::{self, Responses, client_gone};
@@ -41,14 +42,19 @@ type InFlight = BoxFuture<'static, (v1::ProduceStreamResponse, usize)>;
 pub(super) async fn produce_stream(
     call: &Call,
     requests: Streaming<v1::ProduceStreamRequest>,
+    header_key: Result<String, Error>,
     body: Option<SharedBody>,
 ) -> Answer<Responses<v1::ProduceStreamResponse>> {
-    let run = |responses| run(call.clone(), PacedRequests::new(decode_requests(requests, body)), responses);
+    let has_key = has_key(call, &header_key);
+    let run = |responses| {
+        run(call.clone(), has_key, PacedRequests::new(decode_requests(requests, body)), responses)
+    };
     Ok(response_stream::stream(call, RESPONSES_WAITING_MAX_COUNT, run))
 }
 
 async fn run(
     call: Call,
+    has_key: bool,
     mut requests: PacedRequests<v1::ProduceStreamRequest>,
     responses: mpsc::Sender<v1::ProduceStreamResponse>,
 ) -> Answer<()> {
@@ -88,7 +94,7 @@ async fn run(
                     let bytes = request.request.as_ref().map_or(0, payload_bytes);
                     requests.charge(&call.broker);
                     held_bytes += bytes;
-                    in_flight.push_back(submit(&call, request, bytes).await);
+                    in_flight.push_back(submit(&call, has_key, request, bytes).await);
                 }
                 Ok(None) => ended = Some(Ok(())),
                 // The transport broke, or a message was malformed. Counted at once: the client may leave before the end.
@@ -110,9 +116,10 @@ async fn next_request(
 }
 
 /// Submits one request to the broker. Responses are sent in the order in which requests are submitted.
-async fn submit(call: &Call, request: v1::ProduceStreamRequest, bytes: usize) -> InFlight {
+async fn submit(call: &Call, has_key: bool, request: v1::ProduceStreamRequest, bytes: usize) -> InFlight {
     let correlation_id = request.correlation_id;
     let submitted = match request.request {
+        Some(request) if has_key && !prevents_duplicates(&request) => Err(unusable_key("ProduceStream")),
         Some(request) => producer::submit(call, request, WhenFull::Wait, None).await,
         None => Err(invalid("request", "it is missing")),
     };

@@ -3,7 +3,9 @@
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::decisions::{prepare, recall, resolve, watch_unresolved};
-use super::keyed::{can_use_key, header_key, produce_atomic, produce_once, produce_with_key};
+use super::keyed::{
+    has_key, header_key, prevents_duplicates, produce_atomic, produce_once, produce_with_key,
+};
 use super::produce_stream::produce_stream;
 use super::record;
 use super::response_stream::Responses;
@@ -35,7 +37,7 @@ service! {
     produce(v1::ProduceRequest, time_left, header_key) -> v1::ProduceResponse;
     produce_once(v1::ProduceOnceRequest, time_left, header_key) -> v1::ProduceOnceResponse;
     produce_atomic(v1::ProduceAtomicRequest, time_left, header_key) -> v1::ProduceAtomicResponse;
-    produce_stream(Streaming<v1::ProduceStreamRequest>; body) -> Responses<v1::ProduceStreamResponse>;
+    produce_stream(Streaming<v1::ProduceStreamRequest>, header_key; body) -> Responses<v1::ProduceStreamResponse>;
     init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
     recall(v1::RecallRequest) -> v1::RecallResponse;
     prepare(v1::PrepareRequest) -> v1::PrepareResponse;
@@ -49,9 +51,7 @@ async fn produce(
     time_left: Option<Duration>,
     header_key: Result<String, Error>,
 ) -> Answer<tonic::Response<v1::ProduceResponse>> {
-    // Gateways add the header to every request, so a request that cannot use it is not refused.
-    let has_header = !header_key.as_ref().is_ok_and(String::is_empty);
-    if has_header && can_use_key(call, &request) {
+    if has_key(call, &header_key) && !prevents_duplicates(&request) {
         return Box::pin(produce_with_key(call, request, time_left, header_key?)).await;
     }
 

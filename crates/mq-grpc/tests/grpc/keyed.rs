@@ -7,6 +7,8 @@ use crate::users::of;
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_testkit::{eventually, require};
+use mq_types::Compression;
+use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity};
 use std::time::Duration;
 use tonic::{Code, Status};
 
@@ -375,4 +377,45 @@ async fn produce_refuses_an_invalid_key_unless_something_else_prevents_duplicate
         produce(keys, Some(offset)).await.unwrap();
     }
     assert_eq!(running.stored("t").await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_key_that_cannot_take_effect_is_refused_unless_something_else_prevents_duplicates() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let initialized = running.producer().init_producer(v1::InitProducerRequest::default()).await;
+    let id = initialized.unwrap().into_inner().producer_id;
+    let plain = crate::running::to_partition("t", 0, &["a"]);
+    let led = v1::ProduceRequest { leader_id: 1, ..plain.clone() };
+    let encoded = |producer| {
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord { value: Some(b"a"), ..NewRecord::default() }).expect("it fits");
+        let kafka_batch = builder.finish_as(producer, Compression::None).to_bytes();
+        v1::ProduceRequest { kafka_batch, records: Vec::new(), ..plain.clone() }
+    };
+    let producer = Some(v1::ProducerIdentity { producer_id: id, producer_epoch: 0, base_sequence: 1 });
+    let unprotected = [led.clone(), encoded(None)];
+    let protected = [
+        encoded(Some(ProducerIdentity { id, epoch: 0, base_sequence: 0 })),
+        v1::ProduceRequest { producer, ..led },
+    ];
+
+    for request in unprotected.clone() {
+        let refusal = running.producer().produce(with_key(request)).await.unwrap_err();
+        assert!(refusal.message().contains("Idempotency-Key"), "{refusal}");
+    }
+    for request in protected.clone() {
+        running.producer().produce(with_key(request)).await.unwrap();
+    }
+
+    let requests = [plain.clone()].into_iter().chain(unprotected).chain(protected);
+    let requests =
+        requests.map(|request| v1::ProduceStreamRequest { correlation_id: 0, request: Some(request) });
+    let stream = running.producer().produce_stream(with_key(tokio_stream::iter(requests))).await;
+    let mut responses = stream.unwrap().into_inner();
+    for is_refused in [true, true, true, false, false] {
+        let error = within(responses.message()).await.unwrap().expect("each request is answered").error;
+        assert_eq!(error.map(|error| error.message.contains("Idempotency-Key")), is_refused.then_some(true));
+    }
+    assert_eq!(running.stored("t").await, ["a", "a"]);
 }
