@@ -7,10 +7,13 @@ use crate::routing;
 use crate::start::Exchanges;
 use crate::storing::{Target, without_copy};
 use bytes::Bytes;
-use mq_broker::amqp::{DeadLetter, QueuedCopies};
-use mq_broker::image::DeclaredQueue;
+use mq_broker::amqp::{DeadLetter, DeadLetterExchange, QueuedCopies};
+use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::queues::{DEAD_PATH_HEADER, DeadPath, DiscardCause};
 use mq_broker::{Receipt, WhenFull};
+
+/// The length of a routing key that no topic pattern without `#` is expected to match.
+const UNKNOWN_KEY_WORDS_COUNT: usize = 100;
 
 /// A dead letter, and the queues that it goes to.
 struct RoutedLetter<'a> {
@@ -42,6 +45,22 @@ pub(crate) async fn republish(
         receipts.extend(hold(exchanges, letter, &routed, when_full).await);
     }
     Ok(receipts)
+}
+
+/// Whether each dead letter of a queue would reach another queue, whatever its routing key and headers are.
+pub(crate) async fn routes_all(exchanges: &Exchanges, image: &Image, from: &DeadLetterExchange) -> bool {
+    let Some(host) = image.topology.hosts.get(&from.host) else { return false };
+
+    // The keys of the messages are unknown, so a key stands in for them that only a binding for all keys matches.
+    let routing_key = from.key.clone().unwrap_or_else(|| "?.".repeat(UNKNOWN_KEY_WORDS_COUNT));
+    let keys = [routing_key.as_str().into()];
+    let message = Message { exchange: from.exchange.clone(), routing_key, ..Message::default() };
+
+    let route = routing::route_by(host, &message, &keys, false).await;
+    route
+        .queues
+        .iter()
+        .any(|queue| *queue != from.queue && exchanges.target(image, &from.host, queue).is_some())
 }
 
 /// Queues a dead letter for the exchanges that hold it back. It continues with the rights of its queue's acting user.

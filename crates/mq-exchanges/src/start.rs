@@ -6,8 +6,11 @@ use crate::owners::Owners;
 use crate::server_named::QueuesWithoutRule;
 use crate::storing::ArgumentCache;
 use futures::future::{BoxFuture, select};
-use mq_broker::amqp::{DeadLetter, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker};
+use mq_broker::amqp::{
+    DeadLetter, DeadLetterExchange, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker,
+};
 use mq_broker::api::Error;
+use mq_broker::image::Image;
 use mq_broker::queues::ConsumerId;
 use mq_broker::{Broker, BrokerSession, Receipt, WhenFull};
 use std::fmt;
@@ -67,6 +70,10 @@ impl fmt::Debug for Exchanges {
 impl ExchangeCalls for Exchanges {
     fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
         Box::pin(dead_letters::republish(self, letter, when_full))
+    }
+
+    fn routes_all<'a>(&'a self, image: &'a Image, from: &'a DeadLetterExchange) -> BoxFuture<'a, bool> {
+        Box::pin(dead_letters::routes_all(self, image, from))
     }
 
     fn route_due<'a>(&'a self, message: DueMessage<'a>) -> BoxFuture<'a, Vec<Receipt>> {

@@ -2,7 +2,7 @@
 
 use super::names::{Names, queue_permission};
 use super::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QueueType};
-use mq_amqp_wire::Value;
+use mq_amqp_wire::{Table, Value};
 use mq_auth::{AmqpAction, Permission};
 use mq_model::image::{DeclaredQueue, Image, Topic};
 
@@ -29,9 +29,18 @@ pub struct DeadLetterExchange {
 impl DeadLetterExchange {
     /// The dead-letter exchange of the AMQP queue on this topic, if it has one.
     pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
-        let info = topic.queues.get(DeclaredQueue::GROUP)?;
+        let host = image.topology.hosts.get(topic.queues.get(DeclaredQueue::GROUP)?.amqp_host.as_ref()?)?;
         let declared = image.declared_queue(topic)?;
-        let arguments = image.topology.hosts.get(info.amqp_host.as_ref()?)?.arguments_in_force(declared);
+        DeadLetterExchange::by_arguments(topic, declared, &host.arguments_in_force(declared))
+    }
+
+    /// The dead-letter exchange that the queue on this topic would have with these arguments.
+    pub(crate) fn by_arguments(
+        topic: &Topic,
+        declared: &DeclaredQueue,
+        arguments: &Table,
+    ) -> Option<DeadLetterExchange> {
+        let info = topic.queues.get(DeclaredQueue::GROUP)?;
         let text = |name| arguments.get(name).and_then(Value::as_str);
         Some(DeadLetterExchange {
             host: info.amqp_host.clone()?,
@@ -43,7 +52,7 @@ impl DeadLetterExchange {
             // RabbitMQ's conditions. A queue that drops its head would fill up with dead letters instead.
             is_at_least_once: text(DEAD_LETTER_STRATEGY) == Some("at-least-once")
                 && text(OVERFLOW).is_some_and(|overflow| overflow != "drop-head")
-                && QueueType::of(&arguments) == QueueType::Quorum,
+                && QueueType::of(arguments) == QueueType::Quorum,
             takes_refused: text(OVERFLOW) == Some("reject-publish-dlx"),
         })
     }

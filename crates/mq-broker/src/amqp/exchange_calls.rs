@@ -50,6 +50,9 @@ pub trait ExchangeCalls: Any + Send + Sync {
     /// Queues a copy of a dead letter for each queue of its route. With [`WhenFull::Refuse`] the call waits for no other write.
     fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
 
+    /// Whether each dead letter of a queue would reach another queue, whatever its routing key and headers are.
+    fn routes_all<'a>(&'a self, image: &'a Image, from: &'a DeadLetterExchange) -> BoxFuture<'a, bool>;
+
     /// Queues a copy of a due message for each queue of its route.
     fn route_due<'a>(&'a self, message: DueMessage<'a>) -> BoxFuture<'a, Vec<Receipt>>;
 

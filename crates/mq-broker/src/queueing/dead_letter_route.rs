@@ -61,7 +61,7 @@ impl ResolvedQueue {
     }
 
     /// The queue's dead-letter exchange, whether or not `dead.letter.topic` takes its place.
-    pub(super) fn dead_letter_exchange(&self, image: &Image) -> Option<DeadLetterExchange> {
+    pub(crate) fn dead_letter_exchange(&self, image: &Image) -> Option<DeadLetterExchange> {
         (self.group == DeclaredQueue::GROUP).then(|| DeadLetterExchange::of(image, &self.topic))?
     }
 

@@ -6,6 +6,7 @@ mod hazards;
 mod policies;
 
 use super::BrokerSession;
+use crate::amqp::DeadLetterExchange;
 use crate::api::{Error, invalid};
 use crate::census::{Census, pending_count};
 use crate::queueing::ResolvedQueue;
@@ -186,7 +187,9 @@ impl<'a> DeletionCalls<'a> {
             return Ok(deletions);
         };
         let configs = changed(queue.configs(), set, unset);
-        let hazards = hazards::of_queue(queue.configs(), &configs);
+        let exchange = queue.dead_letter_exchange(&self.client.node().images.current());
+        let hazards =
+            hazards::of_queue(queue.configs(), &configs, self.may_lack_route(&configs, exchange).await);
         if hazards.is_empty() || QueueConfig::check(&configs).is_err() {
             return Ok(deletions);
         }
@@ -196,6 +199,17 @@ impl<'a> DeletionCalls<'a> {
             deletions.add(cause, &affected);
         }
         Ok(deletions)
+    }
+
+    /// Whether a queue with these configs passes its dead letters to an exchange that may discard some for lack of a route.
+    async fn may_lack_route(&self, configs: &Configs, exchange: Option<DeadLetterExchange>) -> bool {
+        let (Some(exchange), Some(exchanges)) = (exchange, self.client.parts.queues.exchanges.get()) else {
+            return false;
+        };
+        if exchange.is_at_least_once || QueueConfig::dead_letter_topic(configs).is_some() {
+            return false;
+        }
+        !exchanges.routes_all(&self.client.node().images.current(), &exchange).await
     }
 
     /// `configs`: those of the queue after the change.

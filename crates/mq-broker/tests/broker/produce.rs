@@ -3,8 +3,11 @@
 use crate::running::start;
 use crate::running::{batch, client, compressed, create, create_with, partition, produce, read_all, request};
 use futures::future::BoxFuture;
-use mq_broker::amqp::{DeadLetter, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker};
+use mq_broker::amqp::{
+    DeadLetter, DeadLetterExchange, DirectReply, DueMessage, ExchangeCalls, QueuedCopies, TrustedBroker,
+};
 use mq_broker::api::{Acks, Durability, Error};
+use mq_broker::image::Image;
 use mq_broker::queues::ConsumerId;
 use mq_broker::{Oversize, Produce, Receipt, WhenFull};
 use mq_types::batch::{Batch, NewRecord};
@@ -158,6 +161,10 @@ struct Exchanges(TrustedBroker);
 
 impl ExchangeCalls for Exchanges {
     fn republish<'a>(&'a self, _: DeadLetter<'a>, _: WhenFull) -> BoxFuture<'a, QueuedCopies> {
+        unreachable!("the topic has no queue")
+    }
+
+    fn routes_all<'a>(&'a self, _: &'a Image, _: &'a DeadLetterExchange) -> BoxFuture<'a, bool> {
         unreachable!("the topic has no queue")
     }
 

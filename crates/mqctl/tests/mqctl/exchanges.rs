@@ -153,3 +153,45 @@ async fn a_policy_that_can_delete_a_backlog_needs_consent() {
     assert!(mqctl.says("policy delete long --yes").await.contains("deleted the policy long"));
     broker.stop_and_drain().await;
 }
+
+#[tokio::test]
+async fn a_length_limit_needs_consent_unless_every_dead_letter_has_a_route() {
+    let mut broker = start().await.with_exchanges();
+    let mqctl = serve(&mut broker).await;
+    for line in [
+        "queue declare parked",
+        "queue declare orders",
+        r#"queue declare bills --arguments {"x-dead-letter-exchange":"amq.fanout"}"#,
+        "exchange bind amq.direct parked -k dead",
+        "exchange bind amq.topic parked -k #",
+        "produce orders a b c d e",
+        "produce bills a b c d e",
+    ] {
+        mqctl.says(line).await;
+    }
+
+    for (exchange, key, has_route) in [
+        ("missing", None, false),
+        ("amq.fanout", None, false),
+        ("amq.direct", None, false),
+        ("amq.direct", Some("other"), false),
+        ("", Some("orders"), false),
+        ("amq.direct", Some("dead"), true),
+        ("amq.topic", None, true),
+        ("", Some("parked"), true),
+    ] {
+        let mut definition = json!({"max-length": 1, "dead-letter-exchange": exchange});
+        if let Some(key) = key {
+            definition["dead-letter-routing-key"] = key.into();
+        }
+        let said = mqctl.says(&format!("policy set short ^orders {definition} --dry-run")).await;
+        assert_eq!(said.contains("up to 4"), !has_route, "{definition}: {said}");
+    }
+
+    let alter = "queue alter bills amqp --set length.max=1";
+    let said = mqctl.fails(2, alter).await;
+    assert!(said.contains("dead-letter route") && said.contains("up to 4"), "{said}");
+    mqctl.says("exchange bind amq.fanout parked").await;
+    mqctl.says(alter).await;
+    broker.stop_and_drain().await;
+}

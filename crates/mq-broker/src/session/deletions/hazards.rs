@@ -72,9 +72,11 @@ pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecord
     ])
 }
 
+/// `may_lack_route`: after the change, the queue's dead-letter exchange may discard a dead letter.
 pub(super) fn of_queue(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
+    may_lack_route: bool,
 ) -> Vec<Hazard<QueueRecords>> {
     let filter = after.get(QueueConfig::FILTER);
     let has_new_filter = filter.is_some() && filter != before.get(QueueConfig::FILTER);
@@ -83,22 +85,36 @@ pub(super) fn of_queue(
 
     // A record that overflows or fails becomes a dead letter, and is lost only if those are discarded.
     let discards = !after.keeps_dead_letters;
+    let may_discard = may_lack_route && !discards;
     let dropped = |limit: fn(&QueueConfig) -> Option<u64>| {
         let dropping = |config: &QueueConfig| if config.refuses_overflow { None } else { limit(config) };
         falls(dropping(&before), dropping(&after))
     };
     let is_shorter = dropped(|it| it.ready_records_max) || dropped(|it| it.bytes_max);
+    let has_fewer_attempts = falls(before.attempts_max, after.attempts_max);
+    let expires_earlier = falls(before.ttl_ms, after.ttl_ms);
     let ends_earlier = falls(before.idle_ms_max, after.idle_ms_max)
         || (after.ends_with_consumers && !before.ends_with_consumers);
     select([
         (discards && before.keeps_dead_letters, "dead.letters=discard", QueueRecords::Unsettled),
         (discards && is_shorter, "a lower length limit", QueueRecords::Surplus),
+        (discards && has_fewer_attempts, "a lower delivery limit", QueueRecords::Pending),
+        (discards && expires_earlier, "a shorter time to live", QueueRecords::Future),
         (
-            discards && falls(before.attempts_max, after.attempts_max),
-            "a lower delivery limit",
+            may_discard && is_shorter,
+            "a lower length limit without a catch-all dead-letter route",
+            QueueRecords::Surplus,
+        ),
+        (
+            may_discard && has_fewer_attempts,
+            "a lower delivery limit without a catch-all dead-letter route",
             QueueRecords::Pending,
         ),
-        (discards && falls(before.ttl_ms, after.ttl_ms), "a shorter time to live", QueueRecords::Future),
+        (
+            may_discard && expires_earlier,
+            "a shorter time to live without a catch-all dead-letter route",
+            QueueRecords::Future,
+        ),
         (before.keeps_unsettled && !after.keeps_unsettled, "keep.unsettled=false", QueueRecords::Unsettled),
         (has_new_filter, "a new filter", QueueRecords::Pending),
         (ends_earlier, "deleting the queue when it is unused", QueueRecords::Unsettled),

@@ -1,6 +1,7 @@
 //! Says how many messages a change of an AMQP policy can delete. One mistyped pattern reaches every queue of a virtual host.
 
 use super::{Affected, Configs, DeletionCalls, Deletions, TOPICS_CONCURRENT_MAX_COUNT, hazards};
+use crate::amqp::DeadLetterExchange;
 use crate::api::Error;
 use crate::queueing::ResolvedQueue;
 use futures::{StreamExt, stream};
@@ -13,6 +14,8 @@ struct Follower {
     has_adopted_topic: bool,
     old: DerivedConfigs,
     new: DerivedConfigs,
+    /// The dead-letter exchange after the change.
+    exchange: Option<DeadLetterExchange>,
 }
 
 impl DeletionCalls<'_> {
@@ -52,27 +55,35 @@ impl DeletionCalls<'_> {
                 continue;
             }
             let target = PolicyTarget::Queue(QueueType::of(&stored(&declared.arguments)));
-            let derived =
-                |policy| DerivedConfigs::of(&declared.arguments_with(policy), declared.is_auto_delete);
-            let old = derived(host.policy_of(declared));
-            let new = derived(policies.applying_to(queue_name, target).map(|(_, policy)| policy));
+            let arguments =
+                declared.arguments_with(policies.applying_to(queue_name, target).map(|(_, policy)| policy));
+            let old = DerivedConfigs::of(&host.arguments_in_force(declared), declared.is_auto_delete);
+            let new = DerivedConfigs::of(&arguments, declared.is_auto_delete);
 
             if old != new
                 && let Some(topic) = image.topics.get(&declared.topic())
                 && let Ok(queue) = ResolvedQueue::of(topic, DeclaredQueue::GROUP)
             {
-                followers.push(Follower { queue, has_adopted_topic: declared.has_adopted_topic, old, new });
+                let exchange = DeadLetterExchange::by_arguments(topic, declared, &arguments);
+                followers.push(Follower {
+                    queue,
+                    has_adopted_topic: declared.has_adopted_topic,
+                    old,
+                    new,
+                    exchange,
+                });
             }
         }
         followers
     }
 
     async fn count_in_follower(&self, follower: Follower) -> Vec<(&'static str, Affected)> {
-        let Follower { queue, has_adopted_topic, old, new } = follower;
+        let Follower { queue, has_adopted_topic, old, new, exchange } = follower;
         let mut counts = Vec::new();
 
         let configs = followed(queue.configs(), &old.of_queue, &new.of_queue);
-        let of_queue = hazards::of_queue(queue.configs(), &configs);
+        let of_queue =
+            hazards::of_queue(queue.configs(), &configs, self.may_lack_route(&configs, exchange).await);
         if !of_queue.is_empty() {
             counts = self.count_in_queue(&queue, &configs, of_queue).await;
         }
