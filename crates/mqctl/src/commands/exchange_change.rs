@@ -6,6 +6,7 @@ use mq_client::v1::{
     UndeclareQueueRequest,
 };
 
+use super::amqp_backlog::{Queues, messages_text};
 use super::exchange::given_name;
 use crate::{
     cli::exchange::{
@@ -78,11 +79,11 @@ pub(super) async fn delete(session: &Session, args: ExchangeDelete) -> anyhow::R
 /// `queue undeclare`.
 pub(super) async fn undeclare_queue(session: &Session, args: QueueUndeclare) -> anyhow::Result<()> {
     let QueueUndeclare { queue, if_unused, if_empty, yes, host } = args;
-    session.confirm(
-        &format!("Delete the queue {queue} with its messages, permanently?"),
-        yes,
-        "nothing was deleted",
-    )?;
+    if !yes {
+        let messages = messages_text(session, &host.vhost, Queues::Named(&queue)).await;
+        let question = format!("Delete the queue {queue} with {messages}, permanently?");
+        session.confirm(&question, yes, "nothing was deleted")?;
+    }
     let request =
         UndeclareQueueRequest { virtual_host: host.vhost.clone(), queue: queue.clone(), if_unused, if_empty };
     let deleted = session.call(session.client.undeclare_queue(request)).await?;

@@ -1,6 +1,7 @@
 //! One file per command. This one only dispatches to them.
 
 mod acl;
+mod amqp_backlog;
 mod auth;
 mod backup;
 mod backup_read;

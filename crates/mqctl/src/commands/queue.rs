@@ -13,7 +13,7 @@ use super::{cluster::age_text, topic::config_table};
 use crate::{
     cli::queue::{OneQueue, QueuePeek, State},
     exit::usage,
-    json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued},
+    json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued, Summary},
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
     suggest::{name_hint, nearest},
@@ -86,8 +86,19 @@ pub(super) async fn list(session: &Session, topic: Option<String>) -> anyhow::Re
         session.topic(topic).await?;
     }
     let queues = session.call(session.client.list_queues(topic.as_deref())).await?;
-    let described =
-        stream::iter(&queues).map(|queue| session.client.describe_queue(&queue.topic, &queue.group));
+    let names = Vec::from_iter(queues.into_iter().map(|queue| (queue.topic, queue.group)));
+    let summaries = summaries(session, &names).await?;
+    session.output.print(&summaries, |_| {
+        let table = Table::of(&summaries).column("TOPIC", |it| &it.topic).column("GROUP", |it| &it.group);
+        with_counts(table, |queue| (queue.counts, queue.unavailable_partition_count == 0))
+            .column("CONSUMERS", |queue| queue.consumer_count)
+            .text()
+    })
+}
+
+/// The current counts of the queues with these topics and groups.
+pub(super) async fn summaries(session: &Session, names: &[(String, String)]) -> anyhow::Result<Vec<Summary>> {
+    let described = stream::iter(names).map(|(topic, group)| session.client.describe_queue(topic, group));
     let described: Vec<_> =
         session.wait_for(described.buffered(DESCRIPTIONS_CONCURRENT_MAX_COUNT).collect()).await;
     let mut summaries = Vec::new();
@@ -99,12 +110,7 @@ pub(super) async fn list(session: &Session, topic: Option<String>) -> anyhow::Re
             Err(error) => return Err(error.into()),
         }
     }
-    session.output.print(&summaries, |_| {
-        let table = Table::of(&summaries).column("TOPIC", |it| &it.topic).column("GROUP", |it| &it.group);
-        with_counts(table, |queue| (queue.counts, queue.unavailable_partition_count == 0))
-            .column("CONSUMERS", |queue| queue.consumer_count)
-            .text()
-    })
+    Ok(summaries)
 }
 
 /// `queue describe`.

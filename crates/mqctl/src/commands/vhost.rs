@@ -2,6 +2,7 @@
 
 use mq_client::v1::{self, DeleteVirtualHostRequest, SetVirtualHostRequest};
 
+use super::amqp_backlog::{Queues, messages_text};
 use super::exchange::or_dash;
 use crate::{
     cli::vhost::{Vhost, VhostCreate, VhostDelete},
@@ -58,11 +59,14 @@ async fn delete(session: &Session, args: VhostDelete) -> anyhow::Result<()> {
     };
     let what = |queue_count| format!("the virtual host {} with {}", args.name, counted(queue_count, "queue"));
     let mut queue_count = ask(true).await?.queue_count;
+    let messages = messages_text(session, &args.name, Queues::All { count: queue_count });
     if args.dry_run {
-        session.say(&format!("would delete {}", what(queue_count)));
+        session.say(&format!("would delete {} and {}", what(queue_count), messages.await));
     } else {
-        let question = format!("Delete {} and all messages, permanently?", what(queue_count));
-        session.confirm(&question, args.yes, "nothing was deleted")?;
+        if !args.yes {
+            let question = format!("Delete {} and {}, permanently?", what(queue_count), messages.await);
+            session.confirm(&question, args.yes, "nothing was deleted")?;
+        }
         queue_count = ask(false).await?.queue_count;
         session.say(&format!("deleted {}", what(queue_count)));
     }

@@ -195,3 +195,29 @@ async fn a_length_limit_needs_consent_unless_every_dead_letter_has_a_route() {
     mqctl.says(alter).await;
     broker.stop_and_drain().await;
 }
+
+#[tokio::test]
+async fn deleting_a_queue_or_a_virtual_host_counts_its_messages_first() {
+    let mut broker = start().await.with_exchanges();
+    let mqctl = serve(&mut broker).await;
+    mqctl.says("vhost create shop").await;
+    for (queue, host, count) in [("orders", "shop", 2), ("orders:old", "shop", 1), ("orders", "/", 4)] {
+        mqctl.says(&format!("queue declare {queue} --vhost {host}")).await;
+        for _ in 0..count {
+            mqctl.says(&format!("exchange publish amq.default x -k {queue} --vhost {host}")).await;
+        }
+    }
+
+    for (line, expected) in [
+        ("queue undeclare orders", "with 4 messages,"),
+        ("queue undeclare orders --vhost shop", "with 2 messages,"),
+        ("queue undeclare orders:old --vhost shop", "with 1 message,"),
+        ("vhost delete shop", "with 2 queues and 3 messages,"),
+    ] {
+        let said = mqctl.fails(2, line).await;
+        assert!(said.contains(expected), "{line}: {said}");
+    }
+    let said = mqctl.says("vhost delete shop --dry-run").await;
+    assert_eq!(said, "would delete the virtual host shop with 2 queues and 3 messages");
+    broker.stop_and_drain().await;
+}
