@@ -4,13 +4,15 @@
 //! another port has stored is brought into a form that all clients read.
 
 use super::call::Call;
-use super::packed::{COMPRESSED_FLAG, inflate};
+use super::packed::{COMPRESSED_FLAG, inflate_beyond};
 use super::properties::{self, FIRST_TOPIC};
 use crate::content::{Content, id_of_position};
 use bytes::BufMut;
 use mq_broker::ResolvedPartition;
+use mq_broker::api::{Error, invalid};
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
+use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 const MAGIC: u32 = 0xdaa3_20a7;
@@ -19,8 +21,6 @@ const TOPIC_BYTES_MAX: usize = 127;
 const ID_BYTES_MAX: usize = 1_024;
 /// No bytes, compressed. Java's client makes `null` of an empty body, and its version 4 then fails on every pull.
 const EMPTY_BODY: &[u8] = &[0x78, 0x9c, 0x03, 0, 0, 0, 0, 1];
-/// The property of a message whose body is too large for the client, with the size of that body.
-const OMITTED_PROPERTY: &str = "mq-omitted-body-bytes";
 
 const OFFSET_BITS: u32 = 45;
 const PARTITION_BITS: u32 = 17;
@@ -99,34 +99,43 @@ pub(super) fn offset_id(host: SocketAddrV4, commit_log_offset: i64) -> String {
 }
 
 /// The content of a record, with an id that a client can name it by, and a body that it can read.
-pub(super) fn content_of(call: &Call, record: Record, new_id: &dyn Fn() -> String) -> Content {
+///
+/// # Errors
+/// The body is too large, so the client would close its connection. The error names the record's `log`.
+pub(super) fn content_of(
+    call: &Call,
+    record: Record,
+    log: &dyn Display,
+    new_id: &dyn Fn() -> String,
+) -> Result<Content, Error> {
+    let offset = record.offset;
     let mut content = Content::of_record(&call.broker, record);
     content.id.take_if(|id| id.len() > ID_BYTES_MAX || !properties::can_carry(id));
-    let id = content.id.get_or_insert_with(new_id);
+    content.id.get_or_insert_with(new_id);
 
     // A body that only claims to be compressed goes as it is.
     let bytes_max = call.server().plain_body_bytes_max();
     if std::mem::take(&mut content.is_compressed)
-        && let Ok(body) = inflate(&content.body, COMPRESSED_FLAG, bytes_max)
+        && let Ok(body) = inflate_beyond(&content.body, COMPRESSED_FLAG, bytes_max)
     {
-        content.body = body;
+        content.body = body.into();
     }
     if content.body.len() > bytes_max {
-        let size_bytes = std::mem::take(&mut content.body).len();
-        content.classic_properties.insert(OMITTED_PROPERTY.to_owned(), size_bytes.to_string());
-        call.broker.count_dropped_fields(1);
-        call.report(&format!(
-            "message {id:?} is delivered without its body of {size_bytes} bytes, which the client's frames \
-            cannot hold"
-        ));
+        let problem = format!(
+            "the message at offset {offset} of {log} has more than the {bytes_max} bytes that the client's frames can hold; raise \
+             rocketmq.body_bytes_max and the client's com.rocketmq.remoting.frameMaxLength, or skip the message with \
+             `mqctl group seek`"
+        );
+        call.report(&problem);
+        return Err(invalid("body", problem));
     }
-    content
+    Ok(content)
 }
 
 /// The same as [`content_of`] for a record of a partition.
-pub(super) fn content_in(call: &Call, from: &ResolvedPartition, record: Record) -> Content {
+pub(super) fn content_in(call: &Call, from: &ResolvedPartition, record: Record) -> Result<Content, Error> {
     let offset = record.offset;
-    content_of(call, record, &|| id_of_position(from.topic.id, from.partition, offset))
+    content_of(call, record, from, &|| id_of_position(from.topic.id, from.partition, offset))
 }
 
 /// Appends a message to the body of a frame.

@@ -48,15 +48,19 @@ pub fn inflate(body: &Bytes, system_flags: i32, bytes_max: usize) -> Result<Byte
     if system_flags & COMPRESSED_FLAG == 0 {
         return Ok(body.clone());
     }
-    let read_bytes_max = bytes_max as u64 + 1;
-    let mut inflated = Vec::new();
-    let read = reader(body, system_flags, read_bytes_max)
-        .and_then(|it| it.take(read_bytes_max).read_to_end(&mut inflated));
-    match read {
-        Ok(size_bytes) if size_bytes <= bytes_max => Ok(inflated.into()),
+    match inflate_beyond(body, system_flags, bytes_max) {
+        Ok(inflated) if inflated.len() <= bytes_max => Ok(inflated.into()),
         Ok(_) => Err(Malformed(format!("the body has more than {bytes_max} bytes when it is decompressed"))),
         Err(error) => Err(Malformed(format!("the body cannot be decompressed: {error}"))),
     }
+}
+
+/// Decompresses at most one byte more than `bytes_max`, so that the caller can tell a large body from a malformed one.
+pub(super) fn inflate_beyond(body: &[u8], system_flags: i32, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let read_bytes_max = bytes_max as u64 + 1;
+    let mut inflated = Vec::new();
+    reader(body, system_flags, read_bytes_max)?.take(read_bytes_max).read_to_end(&mut inflated)?;
+    Ok(inflated)
 }
 
 fn reader(body: &[u8], system_flags: i32, bytes_max: u64) -> io::Result<Box<dyn Read + '_>> {

@@ -198,15 +198,18 @@ impl Pull {
             }
 
             let offset = record.offset;
+            let content = match delivery::content_in(&self.call, from, record) {
+                Ok(content) => content,
+                Err(error) if count == 0 => return Err(error),
+                Err(_) => {
+                    records.put_back(offset);
+                    break;
+                }
+            };
             let commit_log_offset = self.commit_log_offset(offset);
             let place = Place { topic: &self.topic, partition: from.partition, offset, commit_log_offset };
             let before_bytes = messages.len();
-            delivery::write(
-                &self.call,
-                &place,
-                &delivery::content_in(&self.call, from, record),
-                &mut messages,
-            );
+            delivery::write(&self.call, &place, &content, &mut messages);
             if count > 0 && messages.len() > self.bytes_max {
                 messages.truncate(before_bytes);
                 messages.shrink_to_fit();

@@ -64,7 +64,7 @@ pub(super) async fn send_back(call: Call, request: Frame) -> Answer<Outgoing> {
     let (found, _) =
         reader.fetch_records(&from, position.offset.as_i64(), 1, FetchedRecords::next_record).await?;
     let record = found.map(|(record, _)| record).filter(|record| record.offset == position.offset);
-    let content = record.map(|record| delivery::content_in(&call, &from, record));
+    let content = record.map(|record| delivery::content_in(&call, &from, record)).transpose()?;
     let is_meant = |content: &Content| {
         request.fields.get("originMsgId").is_none_or(|id| content.id.as_deref() == Some(id))
     };

@@ -53,8 +53,13 @@ pub(super) async fn end(call: Call, request: Frame) -> Answer<Outgoing> {
 /// Passes the broker's questions on to the client.
 pub(super) async fn check_back(call: Call, mut questions: mpsc::Receiver<CheckBack>) {
     while let Some(CheckBack { topic, handle, count, record }) = questions.recv().await {
-        let mut content =
-            delivery::content_of(&call, record, &|| format!("{:016X}{:016X}", handle.log, handle.offset));
+        let new_id = || format!("{:016X}{:016X}", handle.log, handle.offset);
+        // A check-back that is too large stays unanswered, so that nobody decides on a message without its body.
+        let Ok(mut content) =
+            delivery::content_of(&call, record, &format!("the half messages of {topic}"), &new_id)
+        else {
+            continue;
+        };
         content.classic_properties.insert("TRANSACTION_CHECK_TIMES".to_owned(), count.to_string());
         let id = content.id.clone().unwrap_or_default();
         let permit = call.client.budget.acquire(COPIES * content.body.len()).await;

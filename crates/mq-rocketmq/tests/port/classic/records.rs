@@ -32,12 +32,11 @@ async fn the_grpc_port_reads_what_a_classic_client_has_sent() {
 }
 
 #[tokio::test]
-async fn any_record_is_delivered_and_can_become_a_dead_letter() {
+async fn any_record_that_fits_is_delivered_and_can_become_a_dead_letter() {
     let both = Both::start().await;
     let mut client = both.connect("a").await;
     client.topic = "long".repeat(50);
     client.ok(client.about_queue(105)).await;
-    let huge_bytes = (16 << 20) - 200;
     let odd: [(&str, &[u8]); 7] = [
         ("binary", b"\xff"),
         ("kept", b"yes"),
@@ -50,16 +49,14 @@ async fn any_record_is_delivered_and_can_become_a_dead_letter() {
     both.append(&client.topic, None, &odd).await;
     both.append(&client.topic, Some(zlib(b"packed")), &[("mq-body-encoding", b"gzip")]).await;
     both.append(&client.topic, Some(b"\x78\x9c!".to_vec()), &[("mq-body-encoding", b"gzip")]).await;
-    both.append(&client.topic, Some(vec![0; huge_bytes]), &[]).await;
 
     let mut all = Vec::new();
-    while all.len() < 4 {
+    while all.len() < 3 {
         all.extend(messages(&client.ok(client.pull(all.len() as i64)).await));
     }
     let bodies = Vec::from_iter(all.iter().map(|it| &it.body[..]));
-    assert_eq!(bodies, [&b""[..], b"packed", b"\x78\x9c!", b""]);
+    assert_eq!(bodies, [&b""[..], b"packed", b"\x78\x9c!"]);
     assert_eq!(Vec::from_iter(all[0].properties.keys()), ["UNIQ_KEY", "kept"]);
-    assert_eq!(all[3].properties["mq-omitted-body-bytes"], huge_bytes.to_string());
 
     for message in &all {
         client.ok(client.send_back(message, -1)).await;
@@ -68,6 +65,27 @@ async fn any_record_is_delivered_and_can_become_a_dead_letter() {
     let dead = messages(&client.ok(client.pull(0)).await);
     assert_eq!(Vec::from_iter(dead.iter().map(|it| &it.body[..])), bodies);
     assert!(dead.iter().all(|it| it.retries_count == 1));
+}
+
+#[tokio::test]
+async fn a_pull_stops_at_a_body_that_the_client_cannot_hold() {
+    let huge = vec![0; (16 << 20) - 200];
+    for (value, headers) in [(zlib(&huge), &[("mq-body-encoding", &b"gzip"[..])][..]), (huge, &[])] {
+        let both = Both::start().await;
+        let mut client = both.connect("a").await;
+        client.topic = "large".to_owned();
+        client.ok(client.about_queue(105)).await;
+        both.append(&client.topic, Some(b"before".to_vec()), &[]).await;
+        both.append(&client.topic, Some(value), headers).await;
+        both.append(&client.topic, Some(b"after".to_vec()), &[]).await;
+
+        let before = client.ok(client.pull(0)).await;
+        assert_eq!((messages(&before).len(), before.fields.get("nextBeginOffset")), (1, Some("1")));
+        let refusal = client.call(client.pull(1)).await;
+        assert_eq!(refusal.code, 1);
+        assert!(refusal.remark.contains("offset 1") && refusal.remark.contains("rocketmq.body_bytes_max"));
+        assert_eq!(messages(&client.ok(client.pull(2)).await)[0].body, "after");
+    }
 }
 
 #[tokio::test]
