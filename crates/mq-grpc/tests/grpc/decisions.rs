@@ -127,6 +127,24 @@ async fn only_a_repeated_decision_is_reported_as_already_resolved() {
 }
 
 #[tokio::test]
+async fn a_rollback_is_refused_after_the_committed_message_was_appended() {
+    let running = start().await;
+    running.create("t", 1).await;
+    prepare(&running, "keeps the next one in the hidden topic").await.unwrap();
+    let handle = prepare(&running, "committed").await.unwrap();
+    resolve(&running, &handle, Resolution::Commit).await.unwrap();
+    mq_testkit::eventually(async || {
+        let is_settled = resolve(&running, &handle, Resolution::Commit).await.unwrap();
+        mq_testkit::require(is_settled, "the message is not appended yet")
+    })
+    .await;
+
+    let refused = resolve(&running, &handle, Resolution::Rollback).await.unwrap_err();
+    assert!(refused.message().contains("committed already"), "{refused}");
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn any_broker_asks_about_a_half_message_and_the_first_decision_holds() {
     let cluster = start_three().await;
     cluster[0].create("t", 1).await;

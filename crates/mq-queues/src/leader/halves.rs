@@ -17,10 +17,25 @@ pub(super) fn resolve(
     context: &mut TurnContext<'_>,
 ) -> Result<u64, Error> {
     let offset = half_message_at(offset, context)?;
-    if is_commit && context.state.recalled.contains(&offset) {
+    let recalled = &context.state.recalled;
+    let location = context.state.location(offset);
+    let is_rolled_back = recalled.contains(&offset) || recalled.contains(&location);
+    if is_commit && is_rolled_back {
         return Err(invalid("handle", "the half message is rolled back already"));
     }
-    let Some(status) = context.backlog(queue.id).status(offset) else { return Ok(0) };
+
+    let Some(status) = context.backlog(queue.id).status(offset) else {
+        // A rollback is remembered only while the log has the record, and while there is room for it.
+        let is_known = context.offsets.contains(&location) && recalled.len() < RECALLED_RUNS_MAX_COUNT;
+        // The caller of a scheduled record learns from its time whether it was appended.
+        if is_known && !is_commit && !is_rolled_back && !queue.commits_when_due {
+            return Err(invalid(
+                "handle",
+                "the half message is committed already, or an operator has removed it",
+            ));
+        }
+        return Ok(0);
+    };
     match (status.is_committed && !planted!("committed_half_rolled_back"), is_commit) {
         (true, true) => {}
         (true, false) => return Err(invalid("handle", "the half message is committed already")),
