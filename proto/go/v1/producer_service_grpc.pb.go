@@ -41,7 +41,8 @@ type ProducerServiceClient interface {
 	// would send them again.
 	//
 	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
-	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`. Otherwise it must be valid.
+	// has no effect if the request has a producer ID or `expected_next_offset`. Otherwise it must be valid, and is refused
+	// together with `kafka_batch` or `leader_id`, and by ProduceStream.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
 	// For: libraries.
 	// Needs: write topic.
@@ -225,7 +226,8 @@ type ProducerServiceServer interface {
 	// would send them again.
 	//
 	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
-	// has no effect together with `producer`, `expected_next_offset`, `kafka_batch` or `leader_id`. Otherwise it must be valid.
+	// has no effect if the request has a producer ID or `expected_next_offset`. Otherwise it must be valid, and is refused
+	// together with `kafka_batch` or `leader_id`, and by ProduceStream.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
 	// For: libraries.
 	// Needs: write topic.
