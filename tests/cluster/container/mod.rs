@@ -1,5 +1,5 @@
 //! Ordinary workloads against brokers with the default configuration, each in a memory cgroup. No broker may be killed, and
-//! every workload checks that all it has written is there. The printed peaks are in docs/operate/sizing.md.
+//! every workload checks that all it has written is there. The printed peaks are in docs/benchmarks.md.
 //!
 //! `MQ_LIMITS_MIB=256`, `MQ_CLUSTER_SIZES=1,3` and `MQ_WORKLOADS=workers,fan-out` select some of the runs.
 
