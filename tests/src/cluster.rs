@@ -77,6 +77,8 @@ pub struct Cluster {
     pub hosts: Vec<Host>,
     /// Variables for the next start of every broker.
     pub environment: Vec<(&'static str, String)>,
+    /// How many of the first brokers are seeds. Default: all.
+    pub seed_count: usize,
     processes: Vec<Option<Mqd>>,
 }
 
@@ -125,6 +127,7 @@ impl Cluster {
         Cluster {
             hosts: hosts.collect(),
             environment: Vec::new(),
+            seed_count: count,
             processes: (0..count).map(|_| None).collect(),
         }
     }
@@ -228,7 +231,8 @@ impl Cluster {
             .envs(self.environment.clone())
             .envs(host.environment.clone());
         if self.count() > 1 {
-            let seeds = Vec::from_iter(self.hosts.iter().map(|host| host.peer_advertise.to_string()));
+            let seeds = &self.hosts[..self.seed_count];
+            let seeds = Vec::from_iter(seeds.iter().map(|host| host.peer_advertise.to_string()));
             command.args(["--seeds", &seeds.join(",")]);
         }
 

@@ -66,7 +66,7 @@ pub use mq_node::{
 pub use mq_peer::wire::response::{
     AmqpChannel, AmqpConsumer, AmqpState, Flow, QueueTotals, Resources, TopicTotals,
 };
-pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan};
+pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan, Secret, SecretSource};
 pub use mq_platform::platform;
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;

@@ -32,6 +32,8 @@ pub struct Options {
     /// The peer addresses (host:port) by which a new broker finds or founds its cluster; the same on all brokers. Empty:
     /// a new broker founds a cluster of its own.
     pub seeds: Vec<String>,
+    /// What a new broker must prove without TLS, if this is set or logins are enforced. Default: none.
+    pub peer_secret: Option<mq_peer::Secret>,
     /// How fast followers catch up while producers write, in bytes per second on top of what these write. Default
     /// 32 MiB.
     pub catch_up_bytes_per_second: u64,
@@ -156,6 +158,7 @@ impl Options {
             remoting_endpoints: Vec::new(),
             peer_endpoint: String::new(),
             seeds: Vec::new(),
+            peer_secret: None,
             catch_up_bytes_per_second: 32 << 20,
             catch_up_adaptive: true,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,

@@ -125,9 +125,8 @@ impl Security {
         });
         let has_plaintext = self.tls.as_ref().is_none_or(|tls| tls.allows_plaintext());
         let plaintext = (has_plaintext && self.authority.mode() == Mode::Enforce).then(|| {
-            let message = "ACLs are enforced, but TLS is not required: passwords can be read in transit, and anyone who \
-                           can reach the peer port of a cluster can impersonate a broker; set tls.dir, and leave \
-                           tls.allow_plaintext unset";
+            let message = "ACLs are enforced, but TLS is not required: passwords and records can be read and changed \
+                           in transit; set tls.dir, and leave tls.allow_plaintext unset";
             warning(FindingCode::TlsNotRequired, message.to_owned())
         });
         certificates.chain(reload).chain(keys).chain(plaintext).collect()

@@ -176,7 +176,7 @@ fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
         seeds: options.seeds.iter().cloned().collect(),
         ..Hello::default()
     };
-    Identity::new(hello, opened.roster.clone(), &opened.data_dir)
+    Identity::new(hello, opened.roster.clone(), options.peer_secret.clone(), &opened.data_dir)
 }
 
 fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {

@@ -1,6 +1,6 @@
 //! The rules of the handshake: which brokers may talk to each other. Both ends of a connection apply them.
 //!
-//! They guard against mistakes, not against attackers: nothing that a broker says about itself is proved yet.
+//! They guard against mistakes, not against attackers, whom certificates and [`crate::Authentication`] keep out.
 //!
 //! A refused directory may have the last copy of a record, so no refusal advises deleting one.
 
@@ -59,6 +59,16 @@ pub enum Refusal {
          one, move the directory away"
     )]
     GivenUp { broker: BrokerId, has_peers: bool },
+    #[error(
+        "broker {broker} does not have the secret of broker {refuser}, and is no member that it knows; give all brokers \
+         the same peer.secret, which defaults to the initial password, or use TLS"
+    )]
+    OtherSecret { broker: BrokerId, refuser: BrokerId },
+    #[error(
+        "broker {broker} is no member that broker {refuser} knows, and logins are enforced; restart the brokers one at a \
+         time with the same peer.secret, which broker {refuser} lacks, or use TLS"
+    )]
+    NoSecret { broker: BrokerId, refuser: BrokerId },
 }
 
 impl Refusal {
@@ -76,9 +86,11 @@ impl Refusal {
             Refusal::IdInUse(_) => Consequence::DoNotStart,
             // A broker may only seem too new, to one that has not heard yet that the level was raised.
             Refusal::Level { .. } => Consequence::Retry,
-            Refusal::OtherCluster { .. } | Refusal::NoSeeds(_) | Refusal::OtherSeeds { .. } => {
-                Consequence::Retry
-            }
+            Refusal::OtherCluster { .. }
+            | Refusal::NoSeeds(_)
+            | Refusal::OtherSeeds { .. }
+            | Refusal::OtherSecret { .. }
+            | Refusal::NoSecret { .. } => Consequence::Retry,
         };
         wire::Refusal { message: self.to_string(), consequence: consequence.into() }
     }
@@ -135,6 +147,16 @@ impl Admission<'_> {
             return Err(Refusal::IdInUse(broker));
         }
         Ok(())
+    }
+
+    /// What `other` is told after [`crate::Authentication`] has refused it with `unproved`. The key of a former member is
+    /// forgotten, but it must still hear that it has to stop. The other refusals would tell a stranger too much.
+    pub fn refuse_stranger(self, other: &Hello, unproved: Refusal) -> Refusal {
+        match self.check(other) {
+            Err(former @ (Refusal::Removed(_) | Refusal::Replaced(_) | Refusal::GivenUp { .. })) => former,
+            Err(copy @ (Refusal::OldCopy(_) | Refusal::OldCopyWithoutMajority(_))) => copy,
+            _ => unproved,
+        }
     }
 
     /// Only new brokers need the same seeds, so that a cluster's seeds can be changed broker by broker.

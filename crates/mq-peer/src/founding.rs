@@ -4,7 +4,7 @@
 //! every seed has answered that it belongs to no cluster. A majority would not do: the silent seed may have the data.
 //! So may a broker that is no seed. Such a broker keeps calling the seeds, and the founder listens for that first.
 
-use crate::{BROKERS_MAX, Hello};
+use crate::{BROKERS_MAX, Hello, Refusal};
 use mq_types::Level;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,26 +15,42 @@ const CALLER_KEPT: Duration = Duration::from_secs(10);
 /// The members of a cluster that have called a broker which belongs to none. Times count from that broker's start.
 #[derive(Clone, Debug, Default)]
 pub struct Callers {
-    last_call_by_endpoint: BTreeMap<String, Duration>,
+    last_call_by_endpoint: BTreeMap<String, Call>,
+}
+
+#[derive(Clone, Debug)]
+struct Call {
+    at: Duration,
+    /// Why the caller's proof was not enough.
+    refusal: Option<Refusal>,
 }
 
 impl Callers {
     /// Notes a call. A caller with wholly other seeds means an earlier owner of the address, and does not count.
-    pub fn note(&mut self, own: &Hello, caller: &Hello, now: Duration) {
+    pub fn note(&mut self, own: &Hello, caller: &Hello, refusal: Option<Refusal>, now: Duration) {
         if own.has_cluster() || !caller.has_cluster() || own.seeds.is_disjoint(&caller.seeds) {
             return;
         }
         let calls = &mut self.last_call_by_endpoint;
-        calls.retain(|_, called_at| now <= *called_at + CALLER_KEPT);
+        calls.retain(|_, call| now <= call.at + CALLER_KEPT);
         if calls.len() < BROKERS_MAX || calls.contains_key(&caller.endpoint) {
-            calls.insert(caller.endpoint.clone(), now);
+            calls.insert(caller.endpoint.clone(), Call { at: now, refusal });
         }
     }
 
     /// The endpoints to ask besides the seeds.
     pub fn endpoints(&self, now: Duration) -> impl Iterator<Item = &String> {
-        let calls = self.last_call_by_endpoint.iter();
-        calls.filter(move |(_, called_at)| now <= **called_at + CALLER_KEPT).map(|(endpoint, _)| endpoint)
+        self.recent(now).filter(|(_, call)| call.refusal.is_none()).map(|(endpoint, _)| endpoint)
+    }
+
+    /// The callers that have not proved enough. Such a caller may have the data, so it keeps a cluster from being founded.
+    /// It is not asked, because it would get a proof against which it could test guesses of the secret.
+    pub fn refused(&self, now: Duration) -> impl Iterator<Item = (&String, &Refusal)> {
+        self.recent(now).filter_map(|(endpoint, call)| Some((endpoint, call.refusal.as_ref()?)))
+    }
+
+    fn recent(&self, now: Duration) -> impl Iterator<Item = (&String, &Call)> {
+        self.last_call_by_endpoint.iter().filter(move |(_, call)| now <= call.at + CALLER_KEPT)
     }
 }
 

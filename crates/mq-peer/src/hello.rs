@@ -1,6 +1,6 @@
 //! What a broker says about itself in a handshake.
 
-use crate::{DecodeError, wire};
+use crate::{DecodeError, PublicKey, wire};
 use mq_types::{BrokerId, DirectoryId, Level, Levels, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +36,8 @@ pub struct Hello {
     pub contacts: BTreeMap<BrokerId, String>,
     /// Whether this process has got the metadata, which takes a majority of its cluster.
     pub has_had_majority: bool,
+    /// The public key of its data directory. Versions below level 16 have none.
+    pub key: Option<PublicKey>,
 }
 
 impl Hello {
@@ -47,6 +49,18 @@ impl Hello {
     /// Whether `other` is another broker of the same cluster.
     pub fn is_peer_of(&self, other: &Hello) -> bool {
         self.has_cluster() && self.cluster_id == other.cluster_id && self.broker != other.broker
+    }
+
+    /// What a caller that has not proved who it is may learn. A member that was removed needs the directory and the key
+    /// to trust its refusal. `mqd recover` knows the cluster's id, and needs to hear whether this broker has data of it.
+    pub fn for_stranger(&self, named_cluster_id: &str) -> Hello {
+        let mut shown =
+            Hello { broker: self.broker, directory: self.directory, key: self.key, ..Hello::default() };
+        if self.cluster_id == named_cluster_id {
+            shown.cluster_id.clone_from(&self.cluster_id);
+            shown.controller_replica = self.controller_replica;
+        }
+        shown
     }
 
     /// The message to send.
@@ -65,6 +79,7 @@ impl Hello {
             seeds: self.seeds.into_iter().collect(),
             contacts: self.contacts.into_iter().map(|(broker, endpoint)| (broker.0, endpoint)).collect(),
             has_had_majority: self.has_had_majority,
+            key: self.key.map(Vec::from).unwrap_or_default(),
         }
     }
 
@@ -100,6 +115,7 @@ impl Hello {
                 .map(|(broker, endpoint)| (BrokerId(broker), endpoint))
                 .collect(),
             has_had_majority: hello.has_had_majority,
+            key: hello.key.try_into().ok(),
         })
     }
 }

@@ -59,6 +59,11 @@ impl Inquiry {
         }
     }
 
+    /// The id of the cluster that is to be given up.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
     /// The endpoints to call.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.expected.keys().map(String::as_str)

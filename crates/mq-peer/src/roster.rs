@@ -6,9 +6,9 @@
 //! they remember the highest. So only a copy can start with a lower one. Starting does not raise the age by itself, or
 //! a refused copy would get in by being started often enough.
 
-use crate::{DecodeError, Frame, Hello, wire};
+use crate::{DecodeError, DirectoryKey, Frame, Hello, Members, wire};
 use bytes::Bytes;
-use mq_types::{BrokerId, Level};
+use mq_types::{BrokerId, Index, Level};
 use std::collections::BTreeMap;
 
 /// The content of the file `roster`.
@@ -18,6 +18,10 @@ pub struct Roster {
     pub age: u64,
     /// The cluster's level. A version that does not support it must not open the logs.
     pub cluster_level: Option<Level>,
+    /// The key with which this broker proves who it is. `None`: the directory is new, or an older version has run on it.
+    pub key: Option<DirectoryKey>,
+    /// The keys of the other brokers.
+    pub members: Members,
     pub(crate) given_up_clusters: Vec<String>,
     peers: BTreeMap<u32, wire::KnownPeer>,
 }
@@ -35,6 +39,7 @@ impl Roster {
     /// Forgets a broker that has left the cluster.
     pub fn forget(&mut self, broker: BrokerId) {
         self.peers.remove(&broker.0);
+        self.members.forget(broker);
     }
 
     /// Notes that this broker has left a cluster whose majority is gone. All ages begin anew: the operator may have
@@ -69,6 +74,9 @@ impl Roster {
             cluster_level,
             peers: self.peers.clone(),
             given_up_clusters: self.given_up_clusters.clone(),
+            private_key: self.key.map(|key| key.0.to_vec()).unwrap_or_default(),
+            members: self.members.keys.clone(),
+            closed_at: self.members.closed_at.map_or(0, |revision| revision.0),
         })
         .encode()
         .concat()
@@ -79,10 +87,13 @@ impl Roster {
     /// # Errors
     /// They are damaged.
     pub fn decode(bytes: &Bytes) -> Result<Roster, DecodeError> {
-        let wire::Roster { age, cluster_level, peers, given_up_clusters } = Frame::decode_whole(bytes)?.head;
+        let wire::Roster { age, cluster_level, peers, given_up_clusters, private_key, members, closed_at } =
+            Frame::decode_whole(bytes)?.head;
         Ok(Roster {
             age,
             cluster_level: (cluster_level > 0).then_some(Level(cluster_level)),
+            key: private_key.try_into().ok().map(DirectoryKey),
+            members: Members { keys: members, closed_at: (closed_at > 0).then_some(Index(closed_at)) },
             given_up_clusters,
             peers,
         })

@@ -194,7 +194,7 @@ fn broker_options(
     bound: &[Bound],
     peer_address: SocketAddr,
     files: OpenFileLimits,
-    Security { tls, auth }: Security,
+    Security { tls, auth, peer_secret }: Security,
 ) -> mq_broker::Options {
     let defaults = mq_broker::Options::new(&config.broker.data_dir, BrokerId(config.broker.id));
     let advertised = |endpoint: &str, bound: SocketAddr| match endpoint {
@@ -208,6 +208,7 @@ fn broker_options(
         remoting_endpoints: endpoints_of("classic RocketMQ", &config.rocketmq_remoting.advertise, bound),
         peer_endpoint: advertised(&config.peer.advertise, peer_address),
         seeds: config.peer.seeds.clone(),
+        peer_secret,
         catch_up_bytes_per_second: config.peer.catch_up_bytes_per_second,
         catch_up_adaptive: config.peer.catch_up_adaptive,
         election_timeout_ms: whole_ms(config.peer.election_timeout),

@@ -2,8 +2,9 @@
 
 use crate::config::Config;
 use anyhow::{Context, anyhow, ensure};
-use mq_broker::auth::{self, OidcOptions};
+use mq_broker::auth::{self, OidcOptions, Password};
 use mq_broker::tls::{self, AdvertisedHost, Tls};
+use mq_broker::{Secret, SecretSource};
 use mq_types::SOCKET_FILE;
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -18,11 +19,12 @@ use tokio::net::UnixListener;
 pub(crate) struct Security {
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) auth: auth::Options,
+    pub(crate) peer_secret: Option<Secret>,
 }
 
 impl Security {
     /// # Errors
-    /// A file of certificates cannot be used, or a key has a value that the broker would refuse.
+    /// A file of certificates or of the peer secret cannot be used, or a key has a value that the broker would refuse.
     pub(crate) fn open(config: &Config) -> anyhow::Result<Security> {
         let tls = path(&config.tls.dir).map(|dir| {
             let peer_dir = path(&config.tls.peer_dir).unwrap_or_else(|| dir.clone());
@@ -37,8 +39,33 @@ impl Security {
             oidc: oidc(config)?,
             virtual_hosts: config.amqp.vhosts.clone(),
         };
-        Ok(Security { tls: tls.transpose()?, auth })
+        Ok(Security { tls: tls.transpose()?, auth, peer_secret: peer_secret(config)? })
     }
+}
+
+fn peer_secret(config: &Config) -> anyhow::Result<Option<Secret>> {
+    if let Some(file) = path(&config.peer.secret_file) {
+        let text = Password::read_text(&file)
+            .with_context(|| format!("could not read {} (peer.secret_file)", file.display()))?;
+        return Ok(Some(Secret::derive(&text, SecretSource::PeerSecret)));
+    }
+    if !config.peer.secret.is_empty() {
+        return Ok(Some(Secret::derive(&config.peer.secret, SecretSource::PeerSecret)));
+    }
+    // No broker can join one without seeds, so its start need not wait for the derivation.
+    if config.peer.seeds.is_empty() {
+        return Ok(None);
+    }
+    Ok(initial_password(config).map(|text| Secret::derive(&text, SecretSource::InitialPassword)))
+}
+
+/// An unreadable file is no error here, because an operator may delete it once the cluster has users.
+fn initial_password(Config { security, .. }: &Config) -> Option<String> {
+    if !security.initial_password.is_empty() {
+        return Some(security.initial_password.clone());
+    }
+    let file = path(&security.initial_password_file).or_else(|| path(&security.admin_password_file))?;
+    Password::read_text(&file).ok()
 }
 
 /// The hosts that clients are told to connect to. Clients of a plaintext listener need no certificate.

@@ -52,6 +52,7 @@ fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, D
         ("audit.file", config.audit.file.as_str()),
         ("security.admin_password_file", &config.security.admin_password_file),
         ("security.initial_password_file", &config.security.initial_password_file),
+        ("peer.secret_file", &config.peer.secret_file),
         ("cluster.state_file", &config.cluster.state_file),
         ("oidc.keys", keys_file),
         ("oidc.ca_file", &config.oidc.ca_file),

@@ -9,6 +9,7 @@ mod commands;
 mod maintenance;
 mod migration;
 mod mirror;
+mod peers;
 mod ports;
 mod program;
 #[path = "../../../crates/mq-auth/tests/auth/provider.rs"]

@@ -11,7 +11,9 @@ use mq_types::BrokerId;
 /// What a broker with this id sends first, when it looks for its cluster.
 fn greeting(broker: u32) -> Vec<u8> {
     let hello = Some(Hello { broker: BrokerId(broker), ..Hello::default() }.encode());
-    Frame::new(wire::Greeting { hello, purpose: wire::Purpose::Probe.into(), to: 0 }).encode().concat()
+    Frame::new(wire::Greeting { hello, purpose: wire::Purpose::Probe.into(), ..wire::Greeting::default() })
+        .encode()
+        .concat()
 }
 
 #[test]

@@ -151,6 +151,7 @@ impl SurvivingBroker {
         rewrite(shard, &plan).map_err(RecoverError::Write)?;
         let mut roster = data_dir.read_roster()?;
         leave(&mut roster, &self.survivors[0].cluster_id);
+        plan.given_up.iter().for_each(|broker| roster.members.forget(*broker));
         data_dir.write_roster(&roster)?;
         let cluster_id = plan.image.cluster_id;
         data_dir.write_meta(&Meta { cluster_id, cluster_created: true, ..data_dir.meta().clone() })?;

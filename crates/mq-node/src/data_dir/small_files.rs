@@ -1,16 +1,20 @@
 //! Files that are read and written as a whole, such as `broker.meta` and `roster`.
 
-use super::{DataDirError, failed, sync_directory};
+use super::{DataDirError, ROSTER, failed, sync_directory};
 use crate::data_dir::flipped_byte;
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Writes a new file, syncs it, renames it and syncs the directory. After a crash, either the old or the new file is
 /// there.
 pub(super) fn replace_file(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
     let (new, file) = (path.join(format!("{name}.new")), path.join(name));
-    let mut written = File::create(&new).map_err(failed("create", &new))?;
+    // The roster has the broker's private key.
+    let mode = if name == ROSTER { 0o600 } else { 0o666 };
+    let created = File::options().write(true).create(true).truncate(true).mode(mode).open(&new);
+    let mut written = created.map_err(failed("create", &new))?;
     written.write_all(bytes).map_err(failed("write", &new))?;
     written.sync_all().map_err(failed("sync", &new))?;
     fs::rename(&new, &file).map_err(failed("rename", &new))?;

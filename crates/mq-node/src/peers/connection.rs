@@ -1,7 +1,7 @@
 //! A TCP connection between two brokers, which carries frames.
 
 use bytes::{BufMut, Bytes};
-use mq_peer::{DecodeError, Frame, HEADER_BYTES, Header, wire};
+use mq_peer::{DecodeError, Evidence, Frame, HANDSHAKE_BYTES_MAX, HEADER_BYTES, Header, Transcript, wire};
 use mq_tls::{Stream, Trust};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
@@ -73,6 +73,8 @@ pub(crate) struct FrameReader {
     stream: BufReader<Either<OwnedReadHalf, ReadHalf<Stream>>>,
     /// Checked at each frame. An idle link ends too: its control connection carries pings, and takes the others along.
     pub(super) trust: Option<Trust>,
+    /// What the other side has proved in the handshake.
+    pub(super) evidence: Evidence,
 }
 
 /// The sending half. If a write is cancelled, nothing more can be written.
@@ -94,7 +96,8 @@ impl Connection {
             let (reader, writer) = tokio::io::split(stream);
             (Either::Right(reader), FrameWriter::Tls(writer))
         };
-        Ok(Connection { reader: FrameReader { stream: BufReader::new(reader), trust: None }, writer })
+        let reader = FrameReader { stream: BufReader::new(reader), trust: None, evidence: Evidence::None };
+        Ok(Connection { reader, writer })
     }
 }
 
@@ -104,6 +107,21 @@ impl FrameReader {
         &mut self,
         bytes_max: usize,
     ) -> Result<Frame<Head>, PeerError> {
+        let (header, body) = self.read_body(bytes_max).await?;
+        Ok(Frame::decode(header, body)?)
+    }
+
+    /// Reads a frame of the handshake, and adds it to the transcript.
+    pub(super) async fn read_handshake<Head: prost::Message + Default>(
+        &mut self,
+        transcript: &mut Transcript,
+    ) -> Result<Head, PeerError> {
+        let (header, body) = self.read_body(HANDSHAKE_BYTES_MAX).await?;
+        transcript.add(&body);
+        Ok(Frame::decode(header, body)?.head)
+    }
+
+    async fn read_body(&mut self, bytes_max: usize) -> Result<(Header, Bytes), PeerError> {
         let mut header = [0; HEADER_BYTES];
         self.stream.read_exact(&mut header).await.map_err(read_error)?;
         let header = Header::decode(&header, bytes_max).map_err(|error| match header {
@@ -118,7 +136,7 @@ impl FrameReader {
             }
         }
         self.trust.as_ref().map_or(Ok(()), Trust::check).map_err(PeerError::TrustEnded)?;
-        Ok(Frame::decode(header, body.into())?)
+        Ok((header, body.into()))
     }
 
     /// Waits for the end of a connection on which the peer has nothing to send.

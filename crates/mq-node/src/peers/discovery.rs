@@ -38,7 +38,10 @@ impl Peers {
         let (cluster_id, cluster_created, level, answers) = loop {
             let (listened, mut endpoints) = (began.elapsed(), own.seeds.clone());
             endpoints.extend(self.callers.lock().endpoints(self.created_at.elapsed()).cloned());
-            let answers = self.ask_for_admission(&endpoints).await?;
+            let mut answers = self.ask_for_admission(&endpoints).await?;
+            for (endpoint, refusal) in self.callers.lock().refused(self.created_at.elapsed()) {
+                answers.entry(endpoint.clone()).or_insert_with(|| Err(refusal.to_string()));
+            }
             match Founding::decide(&own, &answers, listened) {
                 Founding::Join(cluster_id) => {
                     let members = answers.values().flatten().filter(|peer| peer.cluster_id == cluster_id);

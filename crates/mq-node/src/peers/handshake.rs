@@ -3,10 +3,12 @@
 use super::Peers;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
+use super::proofs::Greeted;
 use crate::clock::wall_ms;
-use mq_peer::wire::{self, Purpose};
-use mq_peer::{Admission, Expulsion, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
+use mq_peer::wire::{self, Consequence, Purpose};
+use mq_peer::{Admission, Evidence, Expulsion, Hello, Refusal};
 use mq_types::BrokerId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -25,22 +27,26 @@ impl Peers {
             hello: Some(self.introduction()),
             purpose: purpose.into(),
             to: to.map_or(0, |to| to.0),
+            ..wire::Greeting::default()
         };
-        let (answer, connection, certified): (wire::Answer, _, _) = in_time(self.silence_max, async {
+        let ((peer, refusal), connection) = in_time(self.silence_max, async {
             let socket = TcpStream::connect(&addresses[..]).await?;
             // A probe may have reached this very broker.
             if to.is_some() {
                 *self.accepted_at.lock() = Some(Instant::now());
             }
             let (mut connection, certified) = self.connect(socket, &addresses).await?;
-            connection.writer.write(&Frame::new(greeting).encode()).await?;
-            Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection, certified))
+            Ok((self.greet(&mut connection, &certified, greeting).await?, connection))
         })
         .await?;
-        let peer = Hello::decode(answer.hello)?;
-        certified.check(&peer)?;
+        if let Err(unproved) = self.identity.authenticate(&peer, connection.reader.evidence) {
+            // The refusal may say more about the mistake, but a stranger must not make this broker stop.
+            let retry = |refusal| wire::Refusal { consequence: Consequence::Retry.into(), ..refusal };
+            return Err(refusal.map(retry).map_or(unproved.into(), PeerError::Refused));
+        }
+
         let own = self.identity.hello();
-        let Some(refusal) = answer.refusal else {
+        let Some(refusal) = refusal else {
             self.check(&peer)?;
             if peer.is_peer_of(&own) && peer.has_had_majority {
                 self.has_met_working_peer.store(true, Ordering::SeqCst);
@@ -82,19 +88,36 @@ impl Peers {
     /// Answers a greeting.
     pub(super) async fn answer(
         &self,
-        connection: &mut Connection,
+        greeted: &mut Greeted,
         refusal: Option<&Refusal>,
     ) -> Result<(), PeerError> {
-        let answer = wire::Answer { hello: Some(self.introduction()), refusal: refusal.map(Refusal::encode) };
-        in_time(self.silence_max, connection.writer.write(&Frame::new(answer).encode())).await
+        self.send_answer(greeted, self.introduction(), refusal).await
+    }
+
+    /// Answers a caller that has not proved enough. Returns what it was told.
+    pub(super) async fn refuse_stranger(
+        &self,
+        greeted: &mut Greeted,
+        unproved: Refusal,
+    ) -> Result<Refusal, PeerError> {
+        let Greeted { peer, greeting, .. } = &*greeted;
+        let named_cluster_id =
+            if peer.has_cluster() { &peer.cluster_id } else { &greeting.inquired_cluster_id };
+        let hello = self.identity.hello().for_stranger(named_cluster_id);
+        let refusal = self.with_admission(peer, |admission| admission.refuse_stranger(peer, unproved));
+        self.send_answer(greeted, hello.encode(), Some(&refusal)).await?;
+        Ok(refusal)
     }
 
     /// Decides whether this broker talks to `peer`.
     pub(super) fn check(&self, peer: &Hello) -> Result<(), Refusal> {
+        self.with_admission(peer, |admission| admission.check(peer))
+    }
+
+    fn with_admission<T>(&self, peer: &Hello, decide: impl FnOnce(Admission<'_>) -> T) -> T {
         let (own, image) = (self.identity.hello(), self.images.current());
         let connected_run = self.link(peer.broker).and_then(|link| link.connected_run());
-        Admission { own: &own, roster: &self.identity.roster.lock(), image: &image, connected_run }
-            .check(peer)
+        decide(Admission { own: &own, roster: &self.identity.roster.lock(), image: &image, connected_run })
     }
 
     /// Connects to a broker that was let in, and to its contacts. Returns its link, if it is a peer of this broker.
@@ -118,14 +141,29 @@ impl Peers {
             is_one_way: !link.is_connected(),
             vitals: self.vitals.lock().clone(),
             padding: Vec::new(),
+            members: BTreeMap::new(),
         }
     }
 
+    /// The keys of the connected brokers. A member that was down needs those of the brokers that have joined meanwhile.
+    pub(super) fn vouch(&self) -> BTreeMap<u32, wire::MemberKey> {
+        let connected = self.links().into_iter().filter(|link| link.is_connected());
+        let connected = Vec::from_iter(connected.map(|link| link.broker));
+        self.identity.roster.lock().members.vouch_for(&connected)
+    }
+
     /// Takes note of a ping. The peer is checked again, since it may have been removed after its handshake.
-    pub(super) fn heard(&self, peer: &Hello, ping: &wire::Ping) -> Result<(), Refusal> {
+    pub(super) fn heard(
+        &self,
+        peer: &Hello,
+        evidence: Evidence,
+        ping: &mut wire::Ping,
+    ) -> Result<(), Refusal> {
         self.check(peer)?;
-        self.identity.roster.lock().note(peer, ping.age);
-        Ok(())
+        ping.members.remove(&self.id.0);
+        // The peer may not have noticed yet that a broker which is connected here has a new data directory.
+        ping.members.retain(|broker, _| self.link(BrokerId(*broker)).is_none_or(|link| !link.is_connected()));
+        self.identity.note(peer, evidence, ping)
     }
 
     fn introduction(&self) -> wire::Hello {

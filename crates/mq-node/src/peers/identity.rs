@@ -2,8 +2,8 @@
 
 use crate::data_dir::{DataDir, DataDirError};
 use mq_model::image::Image;
-use mq_peer::{Hello, Roster};
-use mq_types::Level;
+use mq_peer::{Authentication, DirectoryKey, Evidence, Hello, Refusal, Roster, Secret, wire};
+use mq_types::{BrokerId, Level};
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
@@ -11,6 +11,9 @@ use std::sync::{Arc, Weak};
 #[derive(Default)]
 pub(crate) struct Identity {
     hello: Mutex<Hello>,
+    /// Stored with the roster, which is written before the first ping makes a peer remember the key.
+    pub(super) key: DirectoryKey,
+    pub(super) secret: Option<Secret>,
     /// The age in here is durable. Peers that had heard of a higher one would take this broker for a copy after a crash.
     pub(super) roster: Mutex<Roster>,
     /// The roster as it is on the disk. Locked while the file is written.
@@ -20,10 +23,20 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(crate) fn new(hello: Hello, roster: Roster, data_dir: &Arc<DataDir>) -> Identity {
+    /// Draws a key if the `stored` roster has none.
+    pub(crate) fn new(
+        hello: Hello,
+        stored: Roster,
+        secret: Option<Secret>,
+        data_dir: &Arc<DataDir>,
+    ) -> Identity {
+        let mut roster = stored.clone();
+        let key = *roster.key.get_or_insert_with(|| DirectoryKey(rand::random()));
         Identity {
-            hello: Mutex::new(hello),
-            stored: Arc::new(roster.clone().into()),
+            hello: Mutex::new(Hello { key: Some(key.public()), ..hello }),
+            key,
+            secret,
+            stored: Arc::new(stored.into()),
             roster: Mutex::new(roster),
             data_dir: Arc::downgrade(data_dir),
         }
@@ -50,6 +63,34 @@ impl Identity {
         let listed = image.controller_assignment.on(hello.broker);
         let own = listed.filter(|info| info.accepted_directory == Some(hello.directory));
         hello.controller_replica = hello.controller_replica.max(own.map(|info| info.replica));
+    }
+
+    /// Decides whether `peer` has proved enough.
+    pub(super) fn authenticate(&self, peer: &Hello, evidence: Evidence) -> Result<(), Refusal> {
+        let own = self.hello();
+        self.authentication(&own, &self.roster.lock()).check(peer, evidence)
+    }
+
+    /// Remembers the age and the key of a peer that has sent a ping, and the keys that it vouches for, unless it has not
+    /// proved enough.
+    pub(super) fn note(&self, peer: &Hello, evidence: Evidence, ping: &wire::Ping) -> Result<(), Refusal> {
+        let own = self.hello();
+        // One lock for both steps, or a stranger's key could be noted just after the cluster has closed.
+        let mut roster = self.roster.lock();
+        self.authentication(&own, &roster).check(peer, evidence)?;
+
+        roster.note(peer, ping.age);
+        if evidence != Evidence::None {
+            roster.members.note(peer);
+        }
+        for (broker, key) in &ping.members {
+            roster.members.insert(BrokerId(*broker), key.clone());
+        }
+        Ok(())
+    }
+
+    fn authentication<'a>(&'a self, own: &'a Hello, roster: &'a Roster) -> Authentication<'a> {
+        Authentication { own, members: &roster.members, secret: self.secret.as_ref() }
     }
 
     pub(super) fn age(&self) -> u64 {

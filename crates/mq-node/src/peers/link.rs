@@ -179,10 +179,15 @@ impl Link {
     async fn connect_and_send(&self, peers: &Peers, endpoint: &str) -> Result<Infallible, PeerError> {
         let (peer, mut control) = self.dial(peers, endpoint, Purpose::Control).await?;
         // Together, since the peer ends a control connection that waits too long for its first ping.
-        let ((_, mut bulk), (_, forward)) = tokio::try_join!(
+        let ((bulk_peer, mut bulk), (forward_peer, forward)) = tokio::try_join!(
             self.dial(peers, endpoint, Purpose::Bulk),
             self.dial(peers, endpoint, Purpose::Forward)
         )?;
+        let handshakes = [
+            (&peer, control.reader.evidence),
+            (&bulk_peer, bulk.reader.evidence),
+            (&forward_peer, forward.reader.evidence),
+        ];
         // The first ping makes all earlier copies of this directory old, before a vote or an acknowledgement follows it.
         let age_at_start = peers.identity.hello().age_at_start;
         if peers.identity.age() == age_at_start {
@@ -199,10 +204,11 @@ impl Link {
             ping_count += 1;
             pinged_at.lock().push_back(Instant::now());
             let ping = peers.ping(self);
-            Some(if ping_count.is_multiple_of(PINGS_PER_LARGE_PING) { padded(ping) } else { ping })
+            Some(if ping_count.is_multiple_of(PINGS_PER_LARGE_PING) { padded(peers, ping) } else { ping })
         };
         let Err(error) = tokio::select! {
             error = &mut calls => return Err(error),
+            refusal = peers.until_distrusted(&handshakes) => return Err(refusal.into()),
             failed = self.sender.run(Lane::Control, &mut control.writer, next_ping) => failed,
             failed = self.sender.run(Lane::Bulk, &mut bulk.writer, || None) => failed,
             failed = self.receive_pings(peers, &peer, &mut control.reader, &pinged_at) => failed,
@@ -218,7 +224,7 @@ impl Link {
         peer: &Hello,
         control: &mut Connection,
     ) -> Result<(), PeerError> {
-        let packet = Packet { messages: Vec::new(), ping: Some(padded(peers.ping(self))) };
+        let packet = Packet { messages: Vec::new(), ping: Some(padded(peers, peers.ping(self))) };
         in_time(peers.silence_max, control.writer.write(&packet.into_frame().encode())).await?;
         let sent_at = Instant::now();
         match self.receive_ping(peers, peer, &mut control.reader).await {
@@ -266,8 +272,8 @@ impl Link {
         peer: &Hello,
         reader: &mut FrameReader,
     ) -> Result<(), PeerError> {
-        let ping: wire::Ping = in_time(peers.silence_max, reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
-        peers.heard(peer, &ping)?;
+        let mut ping: wire::Ping = in_time(peers.silence_max, reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
+        peers.heard(peer, reader.evidence, &mut ping)?;
         self.status.lock().clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
         *self.contact.lock() =
             if ping.is_one_way { Contact::OutOfReach } else { Contact::Answering(ping.vitals) };
@@ -283,6 +289,7 @@ impl Link {
     }
 }
 
-fn padded(ping: wire::Ping) -> wire::Ping {
-    wire::Ping { padding: vec![0; PADDING_BYTES], ..ping }
+/// A large ping. Only these carry the keys of the members, which seldom change.
+fn padded(peers: &Peers, ping: wire::Ping) -> wire::Ping {
+    wire::Ping { padding: vec![0; PADDING_BYTES], members: peers.vouch(), ..ping }
 }

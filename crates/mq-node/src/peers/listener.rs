@@ -4,14 +4,15 @@ use super::Peers;
 use super::complaints::Complaints;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
+use super::proofs::Greeted;
 use super::resolver::REFRESH_WAIT;
 use super::tasks::Tasks;
 use crate::acceptor::Acceptor;
 use crate::forward;
 use mq_auth::{Session, choose_eviction};
 use mq_engine::{Input, PeerMessage};
-use mq_peer::wire::{self, Purpose};
-use mq_peer::{FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
+use mq_peer::wire::Purpose;
+use mq_peer::{FRAME_BYTES_MAX, Frame, Hello, Lane, Packet};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -80,28 +81,41 @@ async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationTok
     let greeted =
         handshake.run_until_cancelled(in_time(peers.silence_max, read_greeting(peers, stream))).await;
     handshake.cancel();
-    let (mut connection, peer, purpose) = greeted.ok_or(PeerError::Silent(peers.silence_max))??;
+    let (mut greeted, purpose) = greeted.ok_or(PeerError::Silent(peers.silence_max))??;
+    let peer = greeted.peer.clone();
+    let evidence = greeted.connection.reader.evidence;
+    if let Err(unproved) = peers.identity.authenticate(&peer, evidence) {
+        return Err(peers.refuse_stranger(&mut greeted, unproved).await?.into());
+    }
     if purpose == Purpose::Inquiry {
-        return peers.answer(&mut connection, None).await;
+        return peers.answer(&mut greeted, None).await;
     }
     if let Err(refusal) = peers.check(&peer) {
-        peers.answer(&mut connection, Some(&refusal)).await?;
+        peers.answer(&mut greeted, Some(&refusal)).await?;
         return Err(refusal.into());
     }
     let link = peers.meet(&peer).inspect(|link| link.redial.notify_one());
     let Some(link) = link.filter(|_| purpose != Purpose::Probe) else {
-        return peers.answer(&mut connection, None).await;
+        return peers.answer(&mut greeted, None).await;
     };
     let inbound = enter(&link, &peer, purpose).ok_or(PeerError::Closed)?;
     let receiving = async {
-        peers.answer(&mut connection, None).await?;
+        peers.answer(&mut greeted, None).await?;
+        let connection = greeted.connection;
         match purpose {
             Purpose::Control => receive(peers, &link, &peer, Lane::Control, connection).await,
             Purpose::Bulk => receive(peers, &link, &peer, Lane::Bulk, connection).await,
             _ => Err(forward::serve(peers.broker.wait().await.clone(), peer.broker, connection).await),
         }
     };
-    let Err(error) = inbound.tasks.run(receiving).await.unwrap_or(Err(PeerError::Closed));
+    let handshakes = [(&peer, evidence)];
+    let while_trusted = async {
+        tokio::select! {
+            ended = receiving => ended,
+            refusal = peers.until_distrusted(&handshakes) => Err(refusal.into()),
+        }
+    };
+    let Err(error) = inbound.tasks.run(while_trusted).await.unwrap_or(Err(PeerError::Closed));
     if purpose == Purpose::Control {
         leave(peers, &link, &inbound).await;
     }
@@ -109,19 +123,19 @@ async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationTok
 }
 
 /// Reads a greeting. Unless it is a probe or an inquiry, waits until the engines run.
-async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Connection, Hello, Purpose), PeerError> {
-    let (mut connection, certified) = peers.accept(stream).await?;
-    let greeting: wire::Greeting = connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head;
+async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Greeted, Purpose), PeerError> {
+    let (connection, certified) = peers.accept(stream).await?;
+    let greeted = peers.challenge(connection, &certified).await?;
+    let Greeted { connection, peer, greeting, .. } = &greeted;
     let is_meant = greeting.to == peers.id.0 || greeting.purpose() == Purpose::Inquiry;
     let purpose = if is_meant { greeting.purpose() } else { Purpose::Probe };
-    let peer = Hello::decode(greeting.hello)?;
-    certified.check(&peer)?;
     let own = peers.identity.hello();
-    peers.callers.lock().note(&own, &peer, peers.created_at.elapsed());
+    let unproved = peers.identity.authenticate(peer, connection.reader.evidence).err();
+    peers.callers.lock().note(&own, peer, unproved, peers.created_at.elapsed());
     if !matches!(purpose, Purpose::Probe | Purpose::Inquiry) {
         peers.broker.wait().await;
     }
-    Ok((connection, peer, purpose))
+    Ok((greeted, purpose))
 }
 
 /// Adds a connection to those of its process. A control connection comes first, and replaces all earlier connections.
@@ -171,9 +185,9 @@ async fn receive(
             Lane::Control => in_time(peers.silence_max, reader.read(FRAME_BYTES_MAX)).await?,
             Lane::Bulk => reader.read(FRAME_BYTES_MAX).await?,
         };
-        let packet = Packet::from_frame(frame, (peer.broker, peer.directory), peers.id)?;
-        if let Some(ping) = &packet.ping {
-            peers.heard(peer, ping)?;
+        let mut packet = Packet::from_frame(frame, (peer.broker, peer.directory), peers.id)?;
+        if let Some(ping) = &mut packet.ping {
+            peers.heard(peer, reader.evidence, ping)?;
             in_time(peers.silence_max, writer.write(&Frame::new(peers.ping(link)).encode())).await?;
         }
         deliver(peers, lane, packet.messages).await;

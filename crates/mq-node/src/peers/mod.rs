@@ -1,8 +1,8 @@
 //! The network to other brokers: sockets, tasks and timeouts around the rules of `mq-peer`.
 //!
 //! A broker sends only on connections that it has opened itself (`link`), and receives on those that its peers have
-//! opened (`listener`). So two brokers never have to agree on whose connection to keep. `tls` secures them, `discovery` finds
-//! the cluster at the start, and `upkeep` does what is due every second.
+//! opened (`listener`). So two brokers never have to agree on whose connection to keep. `tls` secures them, `proofs`
+//! authenticates them without TLS, `discovery` finds the cluster at the start, and `upkeep` does what is due every second.
 
 mod complaints;
 mod connection;
@@ -12,6 +12,7 @@ mod identity;
 mod inquiry;
 mod link;
 mod listener;
+mod proofs;
 mod resolver;
 mod sender;
 mod tasks;
@@ -41,7 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tasks::Tasks;
 use tokio::net::TcpListener;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Received messages that may wait for their shard's next round, for each lane. Beyond that, nothing more is read.
@@ -63,6 +64,8 @@ pub struct Peers {
     memory_limit: MemoryLimit,
     /// Set when the engines run. Until then only probes are answered.
     broker: SetOnce<Arc<Router>>,
+    /// Follows [`mq_peer::Members::is_closed`], so that open connections are judged again.
+    is_closed: watch::Sender<bool>,
     /// Why this broker must not take part in its cluster.
     expelled: SetOnce<String>,
     /// The refusal of a broker that has given this one's cluster up.
@@ -104,6 +107,7 @@ impl Peers {
             received_bytes: std::array::from_fn(|_| memory.budget(Purpose::Replication, RECEIVED_BYTES_MAX)),
             memory_limit: memory.limit(),
             broker: SetOnce::new(),
+            is_closed: watch::Sender::default(),
             expelled: SetOnce::new(),
             given_up: SetOnce::new(),
             has_met_working_peer: AtomicBool::new(false),

@@ -3,7 +3,7 @@
 use super::Peers;
 use super::connection::{Connection, PeerError};
 use mq_model::access::Mode;
-use mq_peer::Hello;
+use mq_peer::{Evidence, Hello};
 use mq_tls::{Accepted, Port, Stream, Trust};
 use std::io;
 use std::net::SocketAddr;
@@ -13,6 +13,11 @@ use tokio::net::TcpStream;
 pub(super) struct Certified(Option<u32>);
 
 impl Certified {
+    /// What the connection proves by itself.
+    pub(super) fn evidence(&self) -> Evidence {
+        if self.0.is_some() { Evidence::Credential } else { Evidence::None }
+    }
+
     /// Refuses a broker that claims another id than its certificate has.
     pub(super) fn check(&self, peer: &Hello) -> Result<(), PeerError> {
         match self.0.filter(|id| *id != peer.broker.0) {

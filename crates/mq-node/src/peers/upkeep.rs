@@ -19,6 +19,7 @@ const UNLISTED_MS_MAX: i64 = 10_000;
 pub(super) async fn run(peers: Arc<Peers>) {
     let (mut aged_at, mut was_skewed) = (Instant::now(), false);
     let mut images = peers.images.watch();
+    let mut is_closed = peers.is_closed.subscribe();
     loop {
         let broker_count = peers.images.current().brokers.len();
         follow_image(&peers);
@@ -40,8 +41,12 @@ pub(super) async fn run(peers: Arc<Peers>) {
         }
         peers.store_roster(age).await;
         // A new broker is connected at once: calls for it are refused until then.
-        let _ =
-            timeout(INTERVAL, images.wait_for(|_| peers.images.current().brokers.len() > broker_count)).await;
+        let grown = images.wait_for(|_| peers.images.current().brokers.len() > broker_count);
+        tokio::select! {
+            _ = timeout(INTERVAL, grown) => {}
+            // The roster is stored at once, or the broker would start open to strangers after a crash.
+            _ = is_closed.changed() => {}
+        }
     }
 }
 

@@ -214,6 +214,7 @@ impl Shard {
                 Effect::Image(image) => {
                     self.writer.follow(&image);
                     self.security.follow(&self.replicas.images.current(), &image);
+                    self.peers.follow_access(&image);
                     self.scans.cache.follow(&self.replicas.images.current(), &image);
                     self.replicas.images.publish(Arc::clone(&image));
                     for (shard, inbox) in self.replicas.inboxes.iter().enumerate() {

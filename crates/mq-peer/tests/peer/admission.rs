@@ -167,7 +167,7 @@ fn only_a_member_that_shares_a_seed_counts_as_a_caller_and_only_for_a_while() {
     let stranger = Hello { seeds: ["x:1".to_owned()].into(), ..foreign(6) };
     let mut callers = Callers::default();
     for caller in [at("d:1", member(4)), at("e:1", empty(5)), at("f:1", stranger)] {
-        callers.note(&empty(1), &caller, Duration::from_secs(5));
+        callers.note(&empty(1), &caller, None, Duration::from_secs(5));
     }
     assert_eq!(Vec::from_iter(callers.endpoints(Duration::from_secs(15))), ["d:1"]);
     assert_eq!(callers.endpoints(Duration::from_secs(16)).count(), 0);
@@ -185,7 +185,7 @@ fn a_hello_arrives_whole_unless_it_could_forge_lines_of_the_log() {
         ([(BrokerId(2), "b:1".to_owned())].into(), Some(mq_types::ReplicaId(6)));
     let hello =
         Hello { endpoint: "a:1".to_owned(), age_at_start: 5, controller_replica, contacts, ..member(7) };
-    let hello = Hello { has_had_majority: true, ..hello };
+    let hello = Hello { has_had_majority: true, key: Some([7; 32]), ..hello };
     assert_eq!(Hello::decode(Some(hello.clone().encode())), Ok(hello));
     for bad in [
         Hello { endpoint: "a\nb".to_owned(), ..empty(1) },

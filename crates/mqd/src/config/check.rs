@@ -69,6 +69,13 @@ impl LoadedConfig {
         }
     }
 
+    fn check_peer_secret(&self, problems: &mut Vec<String>) {
+        if !self.config.peer.secret.is_empty() && !self.config.peer.secret_file.is_empty() {
+            let at = self.source("peer.secret");
+            problems.push(format!("{at}: peer.secret_file is set too; set one of the two"));
+        }
+    }
+
     fn check_memory(&self, problems: &mut Vec<String>) {
         let limit_bytes = self.config.limits.memory_bytes_max;
         if (1..MEMORY_BYTES_MIN).contains(&limit_bytes) {
@@ -103,6 +110,7 @@ impl LoadedConfig {
         self.check_plain_ports(problems);
         self.check_plaintext_listeners(problems);
         self.check_mechanisms(problems);
+        self.check_peer_secret(problems);
         self.check_memory(problems);
         self.check_initial_user(problems);
         let listeners = config.listeners();

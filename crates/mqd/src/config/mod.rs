@@ -37,8 +37,8 @@ use table::KEYS;
 /// The smallest memory limit that a broker works with.
 pub(crate) const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
-/// The key whose value is never printed.
-const SECRET_KEY: &str = "security.initial_password";
+/// The keys whose values are never printed.
+const SECRET_KEYS: [&str; 2] = ["security.initial_password", "peer.secret"];
 
 /// After this many problems the rest of the settings is not checked: the file is probably no configuration.
 const PROBLEMS_MAX_COUNT: usize = 100;
@@ -136,7 +136,11 @@ impl LoadedConfig {
         if !key.field.set(&mut self.config, &raw) {
             let written = renamed.map_or(key.name, |renamed| renamed.old);
             let expected = key.field.expects();
-            let value = if key.name == SECRET_KEY { "not valid".to_owned() } else { shown(&raw.to_string()) };
+            let value = if SECRET_KEYS.contains(&key.name) {
+                "not valid".to_owned()
+            } else {
+                shown(&raw.to_string())
+            };
             return Err(format!("{source}: {written} is {value}; expected {expected}"));
         }
         self.sources.insert(key.name, source);

@@ -1,7 +1,7 @@
 //! Prints the effective configuration as TOML that mqd can load again: every key with its meaning, value and source.
 
 use super::table::KEYS;
-use super::{LoadedConfig, SECRET_KEY};
+use super::{LoadedConfig, SECRET_KEYS};
 use std::fmt::Write;
 
 const HEADING: &str = "\
@@ -10,6 +10,8 @@ const HEADING: &str = "\
 # The environment variable of grpc.listen is MQ__GRPC__LISTEN; those of other keys are named likewise.
 # MQ_DEFAULT__GRPC__LISTEN and the like replace a default, and the file overrides them. The image sets some.
 ";
+
+const EMPTY_TEXT: &str = "\"\"";
 
 /// The configuration as TOML.
 pub(crate) fn print(loaded: &LoadedConfig) -> String {
@@ -27,7 +29,7 @@ pub(crate) fn print(loaded: &LoadedConfig) -> String {
         }
         let value = key.field.to_toml(&mut config);
         let source = loaded.source(key.name);
-        let line = match key.name == SECRET_KEY && !config.security.initial_password.is_empty() {
+        let line = match SECRET_KEYS.contains(&key.name) && value != EMPTY_TEXT {
             true => format!("# {name} is set by {source}, and is not shown"),
             false => format!("{name} = {value} # {source}"),
         };

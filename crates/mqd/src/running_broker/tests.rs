@@ -26,6 +26,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("rocketmq_remoting.anonymous_routes", "true"),
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
+    ("peer.secret", "a secret"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
     ("peer.catch_up_adaptive", "false"),
     ("peer.election_timeout", "5s"),
@@ -105,7 +106,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 25] = [
+const USED_BY_MQD: [&str; 26] = [
     "broker.stop_timeout",
     "grpc.listen",
     "http.listen",
@@ -115,6 +116,7 @@ const USED_BY_MQD: [&str; 25] = [
     "rocketmq_remoting.listen",
     "zeromq.listen",
     "peer.listen",
+    "peer.secret_file",
     "admin.listen",
     "telemetry.level",
     "telemetry.format",
@@ -147,6 +149,7 @@ async fn handed_over(config: &Config) -> String {
         remoting_endpoints,
         peer_endpoint,
         seeds,
+        peer_secret,
         catch_up_bytes_per_second,
         catch_up_adaptive,
         election_timeout_ms,
@@ -189,7 +192,7 @@ async fn handed_over(config: &Config) -> String {
     let catch_up = (catch_up_bytes_per_second, catch_up_adaptive);
     let sizes = (catch_up, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms, election_timeout_ms);
-    let access = auth;
+    let access = (auth, peer_secret);
     let mut without_ports = config.clone();
     without_ports.kafka.listen.clear();
     without_ports.rocketmq_remoting.listen.clear();

@@ -28,6 +28,18 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file_and_that_over_the_def
 }
 
 #[test]
+fn the_peer_secret_is_never_shown_and_its_file_must_have_one() {
+    let printed = ConfigRun::print().env("MQ__PEER__SECRET", "s3cret").accepted();
+    assert!(printed.contains("# secret is set by MQ__PEER__SECRET") && !printed.contains("s3cret"));
+    assert!(!ConfigRun::print().file("peer.secret = 123456").refused().contains("123456"));
+
+    let with_file = |file| ConfigRun::check().env("MQ__PEER__SECRET_FILE", file);
+    assert!(with_file("missing").refused().contains("could not read missing (peer.secret_file)"));
+    assert!(with_file("/dev/null").refused().contains("must have exactly one line"));
+    assert!(with_file("missing").env("MQ__PEER__SECRET", "s3cret").refused().contains("set one of the two"));
+}
+
+#[test]
 fn a_printed_configuration_can_be_loaded() {
     let odd = "[broker]\ndata_dir = 'a \"b\" # c\\d'\nrack = \"zone é\"\n[limits]\nrequest_bytes_max = 1234567\n\
                [retention]\ntrash_grace = \"1h 30m\"\n[telemetry]\nlevel = \"warn,mq_raft=debug\"\nformat = \"json\"\n";

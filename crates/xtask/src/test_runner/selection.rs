@@ -100,6 +100,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/cluster/security::commands::rules_are_added",
     "mq-tests/cluster/security::migration::",
     "mq-tests/cluster/security::mirror::",
+    "mq-tests/cluster/security::peers::",
     "mq-tests/cluster/setup::first_start::a_standby",
     "mq-tests/cluster/setup::first_start::three_brokers",
     "mq-tests/cluster/setup::round_trip::",

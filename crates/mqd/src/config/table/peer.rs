@@ -5,8 +5,8 @@ use mq_broker::ELECTION_TIMEOUT_MS;
 
 section! {
     [peer]
-    /// The listen address for inter-broker traffic. Without TLS, anyone who can connect to it can read and
-    /// modify all data.
+    /// The listen address for inter-broker traffic. Without TLS, a peer.secret or enforced logins, anyone who
+    /// can connect to it can read and modify all data.
     listen: Address = loopback(9651);
     /// The host:port that this broker advertises to other brokers. Empty: the address of peer.listen.
     advertise: Endpoint = String::new();
@@ -14,6 +14,12 @@ section! {
     /// bootstrap the cluster once all of them are running, and later brokers join through them. Empty: a
     /// single broker.
     seeds: Seeds = Vec::new();
+    /// The shared secret that a new broker needs to join without TLS. Use the same long, random text on all
+    /// brokers. Members recognise each other without it, so you can change it in a rolling restart. Empty:
+    /// the initial password; without that, no broker can join without TLS while logins are enforced.
+    secret: Text = String::new();
+    /// A file with the shared secret, instead of peer.secret.
+    secret_file: Text = String::new();
     /// The replication throttle: the rate at which this broker sends old records to new or lagging replicas,
     /// in addition to current producer traffic. It does not apply while nothing is produced.
     catch_up_bytes_per_second: Size(MIB..=64 * GIB) = BROKER.catch_up_bytes_per_second;
