@@ -18,7 +18,7 @@ from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
 from ._deliveries import resolve_in_loop
 from ._errors import Error, of_status
-from ._fallback import JobsWithFallback
+from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
 from ._outbox import Outbox
@@ -151,7 +151,7 @@ class AsyncClient:
         hold_max: float | None = None,
         auto_accept: bool | None = None,
     ) -> AsyncWorker:
-        return AsyncWorker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
+        return AsyncWorker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
     async def close(self) -> None:
         channels = self._brokers.close()

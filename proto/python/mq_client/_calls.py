@@ -14,7 +14,6 @@ T = TypeVar("T")
 
 #: The broker's limit of lock tokens in one request.
 TOKENS_MAX = 10_000
-STREAMING_PULL = "QueueService.StreamingPull"
 #: The header with which locks outside a session outlast the restart of a broker.
 KEEP_LOCKS = ("mq-keep-locks", "true")
 

@@ -15,7 +15,7 @@ from ._brokers import Brokers
 from ._consumer import Consumer
 from ._deliveries import resolve
 from ._errors import Error
-from ._fallback import JobsWithFallback
+from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
 from ._outbox import Outbox
@@ -190,7 +190,7 @@ class Client:
         `hold_max` seconds; by default, after the queue's lock.ms if that is set. In a plain loop, `lock` means the same. In
         `run` or with `auto_accept=False`, it is how long the process may be frozen.
         """
-        return Worker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
+        return Worker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
     def close(self) -> None:
         """Closes the client with its consumers, workers and producers, which ends the loops of all threads."""

@@ -55,10 +55,9 @@ class Queue(Generic[T]):
             self._open_queue()
 
     def _open_queue(self) -> None:
-        """A stream creates its queue, and with a limit of 0 it locks nothing. With one message each way, it is a unary call."""
-        start = {"group": self._group, "topics": [self._topic], "first_limit": 0}
-        request = message("StreamingPullRequest")(start=start)
-        self._client._brokers.call(_calls.Call(_calls.STREAMING_PULL, request, lambda _: None))
+        """Work creates its queue, and locks nothing at a concurrency of 0. With one message each way, it is a unary call."""
+        request = message("WorkRequest")(start={"group": self._group, "topics": [self._topic], "concurrency": 0})
+        self._client._brokers.call(_calls.Call("QueueService.Work", request, lambda _: None))
 
     def put(self, item: T, block: bool = True, timeout: float | None = None) -> None:
         """Returns when the item is durable. The queue is never full, so `block` and `timeout` have no effect."""

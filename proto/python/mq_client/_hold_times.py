@@ -7,7 +7,7 @@ from typing import NamedTuple
 #: The default hold time in a plain loop, and with `run` or explicit decisions.
 _PLAIN_HOLD_MS = 30 * 60_000
 _LONG_HOLD_MS = 12 * 3_600_000
-HEARTBEAT_TIMEOUT_DEFAULT_MS = 60_000
+_HEARTBEAT_TIMEOUT_DEFAULT_MS = 60_000
 _HEARTBEATS_PER_TIMEOUT = 3
 
 
@@ -26,9 +26,9 @@ class HoldTimes(NamedTuple):
 
         # Here, `lock` limits only how long a frozen process keeps its jobs, which may run for much longer.
         hold_ms = hold_max_ms or (0 if lock_ms is None else _LONG_HOLD_MS)
-        return HoldTimes(hold_ms, _LONG_HOLD_MS, lock_ms or HEARTBEAT_TIMEOUT_DEFAULT_MS)
+        return HoldTimes(hold_ms, _LONG_HOLD_MS, lock_ms or _HEARTBEAT_TIMEOUT_DEFAULT_MS)
 
     @property
     def heartbeat_interval(self) -> float:
         """In seconds."""
-        return (self.heartbeat_timeout_ms or HEARTBEAT_TIMEOUT_DEFAULT_MS) / 1000 / _HEARTBEATS_PER_TIMEOUT
+        return (self.heartbeat_timeout_ms or _HEARTBEAT_TIMEOUT_DEFAULT_MS) / 1000 / _HEARTBEATS_PER_TIMEOUT

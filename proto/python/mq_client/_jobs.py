@@ -20,9 +20,6 @@ from ._session import RETRY_PAUSE, Session
 
 _Request = message("WorkRequest")
 
-#: The prefetch that the broker uses instead of 0.
-_BROKER_PREFETCH = 100
-
 
 class Decision(NamedTuple):
     #: An mq.v1.AckAction without its prefix.
@@ -55,7 +52,6 @@ class Job:
         self.attempt: int = delivery.attempt
         self._token: bytes = delivery.lock_token
         self._jobs = jobs
-        self._stream_number: int = jobs._stream_number
         self._received_at = time.monotonic()
         #: The job is returned if it has not begun by then, because its lock would otherwise expire and cost an attempt.
         self._begin_by: float = self._received_at + locked.lock_ms / 1000 / 2
@@ -99,9 +95,6 @@ class Jobs(Session[Job]):
         self._accepts_unsettled = bool(auto_accept)
         if hold_max == 0:
             raise ValueError("hold_max is 0; expected a positive number of seconds, or None for the default")
-        if prefetch == 0:
-            log.warning("prefetch is 0, which stands for the broker's default of %d jobs", _BROKER_PREFETCH)
-            prefetch = _BROKER_PREFETCH
         self._start_message = message("WorkStart")(group=group, topics=topic_names(topics), session_id=str(uuid.uuid4()))
         self._stream_number = 0
         #: 0: the broker chooses.
@@ -356,7 +349,9 @@ class Jobs(Session[Job]):
 
         for decision, tokens in by_decision.items():
             for ack in decision.acks(tokens):
-                self._sent.append((self._send_ack(ack), list(ack.lock_tokens)))
+                self._last_id += 1
+                self._send(_Request(ack={"correlation_id": self._last_id, "acks": [ack]}))
+                self._sent.append((self._last_id, list(ack.lock_tokens)))
 
     def _warn_of_stall(self) -> None:
         patience = self._times.heartbeat_timeout_ms / 1000
@@ -367,11 +362,6 @@ class Jobs(Session[Job]):
                 f"all {self._running_max} jobs that prefetch allows have been unsettled for {patience} s; the worker gets no "
                 "more until accept(), retry() or reject() is called, which is also needed after an exception"
             )
-
-    def _send_ack(self, ack: Any) -> int:
-        self._last_id += 1
-        self._send(_Request(ack={"correlation_id": self._last_id, "acks": [ack]}))
-        return self._last_id
 
     def _failed(self, broker: str, status: Any) -> Error:
         error = of_status(broker, status)

@@ -246,9 +246,6 @@ class Session(Background, Generic[Item]):
     def _headers(self) -> list[tuple[str, str]]:
         return []
 
-    def _method(self) -> str:
-        return self.METHOD
-
     def _failed(self, broker: str, status: Any) -> Error:
         """Called without the lock."""
         return self._brokers.failed(broker, status)
@@ -257,7 +254,7 @@ class Session(Background, Generic[Item]):
         broker = self._brokers.current
         error = None
         try:
-            method = self._brokers.method(broker, self._method(), is_stream=True)
+            method = self._brokers.method(broker, self.METHOD, is_stream=True)
             for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), *self._headers()]):
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:

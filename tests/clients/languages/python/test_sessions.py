@@ -14,7 +14,7 @@ from mq_client import Client
 from mq_client.testing import Broker
 
 from observe import PATIENCE, call, unsettled, wait_until
-from proxies import TcpProxy, WithoutWork
+from proxies import TcpProxy
 
 ISSUER = "https://127.0.0.1"
 
@@ -61,7 +61,8 @@ def test_a_job_outlasts_the_token_of_its_stream(tmp_path):
         client.produce("jobs", "long")
 
         with Client(broker.address, token=lambda: signed_token(key, 4)).work("workers", "jobs", auto_accept=True) as worker:
-            wait_for_new_stream(worker, next(worker)._stream_number)
+            next(worker)
+            wait_for_new_stream(worker, worker._session._stream_number)
             assert client.work("workers", "jobs").poll(timeout=0.3) == []
             assert locked(client, "jobs") == {0: 0}
             worker.commit()
@@ -166,19 +167,3 @@ def test_only_a_frozen_process_loses_its_stream_after_lock(client, new_topic, ca
         wait_until(lambda: "heartbeat_timeout_ms" in caplog.text)
         job.accept()
         worker.commit()
-
-
-def test_locks_are_renewed_on_a_broker_without_sessions(broker, client, new_topic, caplog):
-    topic = new_topic(count=2)
-    with closing(WithoutWork(broker.address)) as old, Client(old.address).work("workers", topic, lock=2) as worker:
-        seen = []
-
-        def handler(_):
-            time.sleep(2.5)
-            seen.append(locked(client, topic))
-            worker.stop()
-
-        worker.run(handler)
-    assert seen == [{0: 0}]
-    assert unsettled(client, topic, "workers") == {1: 0}
-    assert "reconnecting" not in caplog.text

@@ -153,6 +153,19 @@ def test_a_handler_that_catches_its_cancellation_accepts_nothing(client, broker,
     assert list(unsettled(client, topic, "workers")) == [0]
 
 
+def test_opening_a_queue_leaves_its_backlog_untouched(client, new_topic):
+    topic = new_topic(count=2)
+    for _ in range(3):
+        assert Queue(topic, client).qsize() == 2
+    assert unsettled(client, topic, "workers") == {0: 0, 1: 0}
+    assert not unsettled(client, topic, "workers", "LOCKED")
+
+
+def test_a_prefetch_of_zero_is_refused(client):
+    with pytest.raises(ValueError, match="prefetch is 0; expected 1 or more"):
+        client.work("workers", "jobs", prefetch=0)
+
+
 def test_an_item_in_progress_survives_a_restart_of_the_broker(mq_broker, mq_client, monkeypatch):
     monkeypatch.setattr("mq_client._durable_queue._LOCK", 3600)
     items = Queue("items", mq_client)
