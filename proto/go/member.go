@@ -248,7 +248,7 @@ func (m *member) received(response *mqv1.ReceiveResponse) {
 		m.committed(response.Committed.Error)
 	case !m.isOpen:
 		m.hasLeft = true
-		m.beginClosing(&Error{Reason: "UNIMPLEMENTED", Message: "consumers need brokers of version 0.14 or later"})
+		m.beginClosing(&Error{Reason: "UNIMPLEMENTED", Message: "consumers need brokers of version 0.15 or later"})
 		m.stream.cancel()
 	case response.TopicPartition != nil:
 		p := m.partitions[keyOf(response.TopicPartition)]

@@ -99,7 +99,7 @@ export class Member implements Listener<ReceiveResponse> {
     if (response.assigned) this.#assigned(response.assigned);
     else if (response.revoked) this.#revoke(response.revoked);
     else if (response.committed) this.#committed(response.committed.error);
-    else if (!this.#isOpen) this.#end(new MqError("UNIMPLEMENTED", "consumers need brokers of version 0.14 or later"));
+    else if (!this.#isOpen) this.#end(new MqError("UNIMPLEMENTED", "consumers need brokers of version 0.15 or later"));
     else if (response.topicPartition) this.#enqueue(response.topicPartition, response);
     this.#advance();
   }

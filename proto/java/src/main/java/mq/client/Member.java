@@ -186,7 +186,7 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
       beginStopping(
           new MqException(
               "UNIMPLEMENTED",
-              "consumers need brokers of version 0.14 or later",
+              "consumers need brokers of version 0.15 or later",
               MqException.Kind.PERMANENT));
     } else if (response.hasTopicPartition()) {
       Partition partition = partitions.get(new Key(response.getTopicPartition()));
