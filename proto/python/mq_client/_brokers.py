@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import copy
 import math
-import random
 import time
 from contextlib import suppress
 from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
+from ._backoff import PAUSE_MIN, Backoff
 from ._calls import Call, T
 from ._errors import TOKEN_FAILED, Error, of_status
 from ._messages import POOL, message
@@ -18,10 +18,6 @@ from ._settings import Settings
 
 #: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
 TIMEOUT_MAX = 60.0
-#: How long the first attempt of a call may take, in seconds. The later ones get what is left of the timeout.
-FIRST_ATTEMPT = 10.0
-_PAUSE_MIN = 0.02
-_PAUSE_MAX = 1.0
 _HANDSHAKE_WAIT = 0.02
 
 _CHANNEL_OPTIONS = [
@@ -38,14 +34,6 @@ _CHANNEL_OPTIONS = [
     # A connection carries a limited number of streams, so clients do not share one.
     ("grpc.use_local_subchannel_pool", 1),
 ]
-
-
-def jittered(pause: float) -> float:
-    """The pause, lengthened by up to a quarter, so that clients which have failed together do not retry together.
-
-    The system's generator is used because programs seed that of the module, often with the same number in all processes.
-    """
-    return pause * (1 + random.SystemRandom().random() / 4)
 
 
 class Brokers:
@@ -145,6 +133,12 @@ class Brokers:
         if self.current == broker:
             self.current = self.addresses[(self.addresses.index(broker) + 1) % len(self.addresses)]
 
+    def note_failure(self, broker: str, error: Error, backoff: Backoff) -> None:
+        """Prepares the next attempt. Needed after the last attempt too, so that the next call starts at another broker."""
+        backoff.note_failure(error)
+        if error.may_pass:
+            self.leave(broker)
+
     def close(self) -> list[Any]:
         """Returns the channels, for the caller to close."""
         self.is_closed = True
@@ -164,15 +158,14 @@ class Attempts:
         self._brokers = brokers
         self._idempotency_key = call.idempotency_key
         self._deadline = time.monotonic() + timeout + call.wait
-        # A broker that hangs must leave time to try another.
-        share = timeout / 2 if len(brokers.addresses) > 1 else timeout
-        self._next_limit = min(FIRST_ATTEMPT, share) + call.wait
-        self._pause = _PAUSE_MIN
+        self._backoff = Backoff()
+        self._first_limit = self._backoff.time_limit(timeout, len(brokers.addresses)) + call.wait
         self._is_in_doubt = False
 
     def timeout(self) -> float:
-        """How long the next attempt may take, in seconds."""
-        return max(min(self._next_limit, self._deadline - time.monotonic()), _PAUSE_MIN)
+        """How long the next attempt may take, in seconds. After a timeout, that is all the time that is left."""
+        limit = math.inf if self._backoff.timeouts_count else self._first_limit
+        return max(min(limit, self._deadline - time.monotonic()), PAUSE_MIN)
 
     def pause_after(self, broker: str, error: Error) -> float:
         """How long to wait before the next attempt, in seconds. Raises the error if there is none."""
@@ -180,15 +173,11 @@ class Attempts:
         self._is_in_doubt |= error.outcome_unknown
         error.outcome_unknown = self._is_in_doubt
         error.idempotency_key = self._idempotency_key
-        if error.may_pass:
-            self._brokers.leave(broker)  # also after the last attempt, for the sake of the next call
-        if error.reason == "DEADLINE_EXCEEDED":
-            self._next_limit = float("inf")
+        self._brokers.note_failure(broker, error, self._backoff)
 
-        pause = jittered(min(max(self._pause, error.retry_after), _PAUSE_MAX))
+        pause = self._backoff.pause
         if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
             # Programs catch the exceptions of their own token functions.
             is_from_program = error.reason == TOKEN_FAILED and not self._is_in_doubt
             raise (error.__cause__ if is_from_program and error.__cause__ else error) from None
-        self._pause *= 2
         return pause

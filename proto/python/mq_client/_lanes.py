@@ -9,16 +9,12 @@ from bisect import bisect_left
 from itertools import accumulate
 from typing import Any, Optional
 
-from ._errors import Error
+from ._backoff import Backoff
 
 _BATCH_BYTES_MAX = 900_000
 _BATCH_COUNT_MAX = 10_000
 #: How long a topic's description is trusted, in seconds.
 _DESCRIPTION_AGE_MAX = 10.0
-_PAUSE_MIN = 0.02
-_PAUSE_MAX = 0.5
-#: An attempt's time limit doubles this often at most.
-_TIMEOUTS_COUNT_MAX = 3
 _SEQUENCE_LIMIT = 2**31
 _EPOCH_MAX = 2**15 - 1
 
@@ -35,15 +31,7 @@ class Lane:
         #: In the order of `send`. An entry stays until it is dealt with, so that `flush` sees it.
         self.entries: list[Entry] = []
         self.is_busy = False
-        #: The wait before the next attempt, in seconds.
-        self.pause = 0.0
-        self.timeouts_count = 0
-
-    def note_failure(self, error: Error) -> None:
-        is_about_batch = error.reason in ("BATCH_TOO_LARGE", "INVALID_REQUEST")
-        self.pause = 0.0 if is_about_batch else min(max(2 * self.pause, _PAUSE_MIN, error.retry_after), _PAUSE_MAX)
-        if error.reason == "DEADLINE_EXCEEDED":
-            self.timeouts_count = min(self.timeouts_count + 1, _TIMEOUTS_COUNT_MAX)
+        self.backoff = Backoff()
 
 
 class TopicLane(Lane):
@@ -101,7 +89,6 @@ class PartitionLane(Lane):
         self.identity.base_sequence = (self.identity.base_sequence + count) % _SEQUENCE_LIMIT
         self.in_doubt = []
         self.expired_count = 0
-        self.timeouts_count = 0
         self.failing_since = math.inf
         self.topic_id = self.source.topic_id
         self.batch_count_max = min(math.ceil(self.batch_count_max * 1.25), _BATCH_COUNT_MAX)

@@ -20,7 +20,8 @@ from weakref import WeakSet
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
 from ._background import Background, Steps, is_background_thread, running_of
-from ._brokers import FIRST_ATTEMPT, Brokers, jittered
+from ._backoff import Backoff
+from ._brokers import Brokers
 from ._deliveries import FailedSends, Outcome, Sent
 from ._errors import Error, log
 from ._exit_status import note_failure
@@ -182,18 +183,16 @@ class Outbox(Background):
 
     def _attempt(self, lane: Lane, call: _calls.Call[_calls.T]) -> _calls.T:
         """Makes one attempt. The lane's next turn makes another, so a partition that is unavailable keeps no thread."""
-        if lane.pause:
-            time.sleep(jittered(lane.pause))
+        if lane.backoff.pause:
+            time.sleep(lane.backoff.pause)
         broker = self._brokers.current
-        limit = min(FIRST_ATTEMPT * 2**lane.timeouts_count, self._delivery_timeout / min(len(self._brokers.addresses), 2))
+        limit = lane.backoff.time_limit(self._delivery_timeout, len(self._brokers.addresses))
         try:
             result = self._brokers.attempt(call, broker, max(min(limit, self._close_deadline - time.monotonic()), _LOCK_WAIT))
         except Error as error:
-            lane.note_failure(error)
-            if error.may_pass:
-                self._brokers.leave(broker)
+            self._brokers.note_failure(broker, error, lane.backoff)
             raise
-        lane.pause = 0.0
+        lane.backoff = Backoff()
         return result
 
     def _while_lingering(self, lane: TopicLane) -> Steps[None]:
@@ -266,7 +265,10 @@ class Outbox(Background):
             log.warning("%s has a new id; %d records are sent again, and may be stored twice", lane.topic, len(records))
             lane.in_doubt = []
 
-        is_divisible = len(records) > 1 and error.reason in ("BATCH_TOO_LARGE", "INVALID_REQUEST")
+        is_about_batch = error.reason in ("BATCH_TOO_LARGE", "INVALID_REQUEST")
+        if is_about_batch:
+            lane.backoff = Backoff()  # the next batch differs, and need not wait
+
         if lane.in_doubt and error.may_pass:
             self._expire(lane, error)
         elif lane.in_doubt:
@@ -274,7 +276,7 @@ class Outbox(Background):
             lane.end_batch(not is_stale)
         else:
             lane.end_batch(not is_stale)
-            if is_divisible:
+            if is_about_batch and len(records) > 1:
                 lane.batch_count_max = len(records) // 2
             elif error.may_pass or is_stale:
                 self._expire(lane, error)

@@ -14,7 +14,8 @@ from typing import Any, Generic, TypeVar
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._background import Background, Steps, running_of
-from ._brokers import Brokers, jittered
+from ._backoff import jittered
+from ._brokers import Brokers
 from ._errors import Error, log
 
 T = TypeVar("T")
