@@ -9,6 +9,7 @@ pub mod fixture;
 pub mod ledger;
 pub mod minio;
 pub mod network;
+pub mod nginx;
 pub mod originals;
 pub mod process;
 pub mod recorded;

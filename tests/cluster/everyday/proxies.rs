@@ -2,6 +2,7 @@
 
 use super::ProxiedListener;
 use mq_tests::cluster::{Cluster, Port};
+use mq_tests::nginx;
 use mq_tests::process::{free_address, run};
 use mq_wait::{require, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
@@ -30,11 +31,9 @@ impl Proxies {
         run(Command::new("openssl").args(certificate.split(' ')).current_dir(dir))
             .expect("openssl is installed");
 
-        std::fs::write(dir.join("nginx.conf"), proxies.nginx_config(brokers)).expect("it is writable");
         std::fs::write(dir.join("haproxy.cfg"), proxies.haproxy_config(brokers, kafka))
             .expect("it is writable");
-        let nginx =
-            Command::new("nginx").arg("-p").arg(dir).args(["-c", "nginx.conf", "-e", "nginx.log"]).spawn();
+        let nginx = nginx::command(dir, &proxies.nginx_directives(brokers)).spawn();
         proxies.programs.push(nginx.expect("nginx is installed"));
         let haproxy = Command::new("haproxy").arg("-f").arg(dir.join("haproxy.cfg")).spawn();
         proxies.programs.push(haproxy.expect("haproxy is installed"));
@@ -47,28 +46,20 @@ impl Proxies {
         proxies
     }
 
-    fn nginx_config(&self, brokers: &Cluster) -> String {
+    fn nginx_directives(&self, brokers: &Cluster) -> String {
         let Proxies { http, grpc, rocketmq, rocketmq_with_tls, .. } = self;
-        let servers =
-            |all: Vec<SocketAddr>| String::from_iter(all.iter().map(|address| format!("server {address}; ")));
-        let (of_grpc, of_rocketmq) =
-            (servers(brokers.addresses(Port::Grpc)), servers(brokers.addresses(Port::RocketMq)));
-        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-        let temporary = String::from_iter(temporary.map(|name| format!("{name}_temp_path {name}; ")));
+        let grpc_upstream = nginx::upstream("localhost", &brokers.addresses(Port::Grpc));
+        let rocketmq_upstream = nginx::upstream("rocketmq", &brokers.addresses(Port::RocketMq));
         format!(
-            "daemon off; master_process off; pid nginx.pid; events {{}}
-            http {{
-                access_log off; {temporary}
-                upstream localhost {{ {of_grpc} }}
-                upstream rocketmq {{ {of_rocketmq} }}
-                server {{ listen {http}; location / {{ proxy_pass http://localhost; }} }}
-                server {{ listen {grpc} http2; location / {{ grpc_pass localhost; }} }}
-                server {{
-                    listen {rocketmq} http2; listen {rocketmq_with_tls} http2 ssl;
-                    ssl_certificate tls.crt; ssl_certificate_key tls.key;
-                    keepalive_requests 1000000000; # calls fail and are repeated when nginx ends their connection
-                    location / {{ grpc_pass rocketmq; }}
-                }}
+            "{grpc_upstream}
+            {rocketmq_upstream}
+            server {{ listen {http}; location / {{ proxy_pass http://localhost; }} }}
+            server {{ listen {grpc} http2; location / {{ grpc_pass localhost; }} }}
+            server {{
+                listen {rocketmq} http2; listen {rocketmq_with_tls} http2 ssl;
+                ssl_certificate tls.crt; ssl_certificate_key tls.key;
+                keepalive_requests 1000000000; # calls fail and are repeated when nginx ends their connection
+                location / {{ grpc_pass rocketmq; }}
             }}"
         )
     }

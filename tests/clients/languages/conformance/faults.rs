@@ -5,11 +5,11 @@ use super::load::{Load, Repeats};
 use crate::program::Program;
 use crate::scene::Scene;
 use mq_tests::cluster::BROKERS;
+use mq_tests::nginx;
 use mq_tests::process::{free_address, scratch};
 use mq_wait::{require, wait_for};
 use rustix::process::Signal;
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 fn restart_each(scene: &mut Scene) {
@@ -67,22 +67,13 @@ pub(crate) fn paused_broker(scene: &mut Scene) {
 pub(crate) fn nginx(scene: &mut Scene) {
     let dir = scratch();
     let address = free_address();
-    let servers = String::from_iter(scene.endpoints.iter().map(|endpoint| format!("server {endpoint}; ")));
-    let temporary =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name}; "));
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}}
-        http {{
-            access_log off; {} keepalive_requests 50; client_max_body_size 0; grpc_read_timeout 8s;
-            upstream localhost {{ {servers} }}
-            server {{ listen {address} http2; location / {{ grpc_pass localhost; }} }}
-        }}",
-        temporary.concat()
+    let upstream = nginx::upstream("localhost", &scene.endpoints);
+    let directives = format!(
+        "keepalive_requests 50; client_max_body_size 0; grpc_read_timeout 8s;
+        {upstream}
+        server {{ listen {address} http2; location / {{ grpc_pass localhost; }} }}"
     );
-    std::fs::write(dir.path().join("nginx.conf"), config).expect("it is writable");
-    let mut command = Command::new("nginx");
-    command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "nginx.log"]);
-    let _proxy = Program::start(command);
+    let _proxy = Program::start(nginx::command(dir.path(), &directives));
     wait_for(|| require(TcpStream::connect(address).is_ok(), "nginx does not listen"));
 
     let brokers = std::mem::replace(&mut scene.endpoints, vec![address.to_string()]);
