@@ -12,12 +12,14 @@ COPY mqd mqctl /usr/bin/
 USER 65532:65532
 
 # A single broker. Brokers of a cluster also need an id, seeds and their addresses: see compose.yaml.
+# It starts only with a credential, or with a setting that allows anonymous clients: see docs/operate/deploy.md.
 # These are defaults: a mounted file (--config) overrides them, and so do variables named MQ__SECTION__KEY, and flags.
 ENV MQ_DEFAULT__BROKER__DATA_DIR=/data \
     MQ_DEFAULT__BROKER__DROP_IN=true \
     MQ_DEFAULT__GRPC__LISTEN=0.0.0.0:9650 \
     MQ_DEFAULT__GRPC__ADVERTISE=127.0.0.1:9650 \
     MQ_DEFAULT__ADMIN__LISTEN=0.0.0.0:9652 \
+    MQ_DEFAULT__SECURITY__ALLOW_ANONYMOUS=false \
     MQ_DEFAULT__SECURITY__ALLOW_INSECURE_LISTENERS=true
 VOLUME /data
 EXPOSE 5672 8081 9092 9650 9651 9652 15672

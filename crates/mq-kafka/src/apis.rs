@@ -5,7 +5,7 @@ pub mod broker_config_table;
 mod broker_configs;
 mod classic_group;
 mod commits;
-mod config_values;
+pub(crate) mod config_values;
 mod configs;
 mod consumer_group;
 mod fetch;

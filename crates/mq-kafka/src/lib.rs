@@ -19,6 +19,7 @@ mod refusal;
 mod refused_batches;
 mod server;
 
+pub use apis::config_values::stored_topic_config;
 pub use apis::{broker_config_table, served_apis};
 pub use call::ELEMENTS_MAX_COUNT;
 pub use frames::{FRAME_BEFORE_LOGIN_BYTES_MAX, PRODUCE_REQUEST_FACTOR};

@@ -2,7 +2,7 @@
 //! that loses no request.
 
 use crate::admin::{self, Admin};
-use crate::config::Config;
+use crate::config::{Config, Declared};
 use crate::front_ends::{Bound, FrontEnds, bind, bind_all, bind_each, endpoints_of};
 use crate::memory;
 use crate::open_files::OpenFileLimits;
@@ -45,6 +45,7 @@ impl RunningBroker {
     /// A port is in use, or the broker cannot start. Nothing is left running then.
     pub(crate) async fn start(
         config: &Config,
+        declared: &Declared,
         level_handle: LogLevelHandle,
     ) -> anyhow::Result<RunningBroker> {
         let security = Security::open(config)?;
@@ -84,7 +85,7 @@ impl RunningBroker {
             let broker = Broker::start_reporting(options, peer_listener, admin.progress.clone()).await?;
             let exchanges = Arc::clone(exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker)));
             tokio::select! {
-                done = crate::setup::run(&broker, config) => done?,
+                done = crate::setup::run(&broker, config, declared) => done?,
                 why = broker.expelled() => return Err(anyhow!(why)),
             }
             Ok((broker, exchanges))

@@ -98,7 +98,7 @@ async fn serve(loaded: &LoadedConfig, configured: &ConfiguredFiles) -> anyhow::R
     }
     let config = &crate::memory::fit_defaults(config.clone(), &|key| loaded.is_set(key));
     let mut running = tokio::select! {
-        started = RunningBroker::start(config, level_handle) => started?,
+        started = RunningBroker::start(config, &loaded.declared, level_handle) => started?,
         signal = signals.stop() => {
             tracing::info!(signal, "stopped while starting");
             return Ok(());

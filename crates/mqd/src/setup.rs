@@ -1,13 +1,16 @@
-//! Sets a cluster up from the configuration before this broker serves clients: its first user, and its state file.
+//! Sets a cluster up from the configuration before this broker serves clients: its first user, its state file, and what
+//! a replaced service declares.
 //!
 //! Every broker of a cluster may do this at the same time, and any may be killed midway. So each step can be repeated.
 
 mod declaration;
 mod first_user;
+mod protection;
 mod state_file;
+mod variables;
 
-use crate::config::Config;
 use crate::config::markers::Marker;
+use crate::config::{Config, Declared};
 use anyhow::Context;
 use mq_broker::api::Error;
 use mq_broker::{Broker, Session};
@@ -20,17 +23,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Notes in a new data directory how it is first started. Must come before anything else is stored there.
 pub(crate) fn mark_new_directory(config: &Config) -> anyhow::Result<()> {
-    let has_setup = config.has_initial_password() || !config.cluster.state_file.is_empty();
+    if !config.has_initial_password() && config.cluster.state_file.is_empty() && !config.broker.drop_in {
+        return Ok(());
+    }
     let data_dir = &config.broker.data_dir;
-    let markers = [(Marker::DropIn, config.broker.drop_in), (Marker::FirstStart, has_setup)];
-    let mut wanted = markers.into_iter().filter(|(_, is_wanted)| *is_wanted);
-    let marked = wanted.try_for_each(|(marker, _)| marker.set_if_new(data_dir));
+    let marked = Marker::FirstStart.set_if_new(data_dir);
     marked.with_context(|| format!("could not write to {} (broker.data_dir)", data_dir.display()))
 }
 
 /// # Errors
-/// The first user cannot be created, or the state file of a new cluster cannot be applied.
-pub(crate) async fn run(broker: &Broker, config: &Config) -> anyhow::Result<()> {
+/// A step that the broker must not serve without has failed, or the cluster is more open than the configuration allows.
+pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -> anyhow::Result<()> {
     let session = broker.with_session(Session::local("configuration"));
 
     // A new broker may also join a cluster that is in use, whose clients must not be cut off by surprise.
@@ -39,7 +42,11 @@ pub(crate) async fn run(broker: &Broker, config: &Config) -> anyhow::Result<()> 
     let is_founding = is_unused && Marker::FirstStart.holds(&config.broker.data_dir);
 
     first_user::create(&session, config, is_founding).await?;
-    state_file::apply(broker, &session, config, is_founding).await?;
+    state_file::apply(broker, &session, config, declared, is_founding).await?;
+    if !declaration::is_state_from_backup(&session, config, is_founding) {
+        variables::apply(&session, config, declared).await?;
+    }
+    protection::check(&session, config, declared).await?;
     Marker::FirstStart.remove(&config.broker.data_dir).context("could not complete the first start")?;
     if let Some(warning) = broker.authority().unchecked_passwords() {
         tracing::warn!("{warning}");
@@ -49,6 +56,16 @@ pub(crate) async fn run(broker: &Broker, config: &Config) -> anyhow::Result<()> 
 
 fn may_pass(error: &Error) -> bool {
     error.reason().retriable() || error.reason() == ErrorReason::OutcomeUnknown
+}
+
+/// Repeats a change until it succeeds or is refused for good.
+async fn until_done<T, F: Future<Output = Result<T, Error>>>(attempt: impl Fn() -> F) -> Result<T, Error> {
+    loop {
+        match attempt().await {
+            Err(error) if may_pass(&error) => pause().await,
+            outcome => return outcome,
+        }
+    }
 }
 
 /// Waits before the next attempt. The jitter parts brokers whose changes have crossed.

@@ -4,6 +4,7 @@ mod apply;
 mod changes;
 mod complete_entries;
 mod first_start;
+mod replaced_service;
 mod restarts;
 mod round_trip;
 

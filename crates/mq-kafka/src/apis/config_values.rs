@@ -67,6 +67,11 @@ pub(super) fn stored(definition: &ConfigDef, value: &str) -> String {
     own.map_or(value, |(.., own)| (*own).to_owned())
 }
 
+/// What mq stores for a topic config in any spelling that Kafka takes. An unknown config keeps its value.
+pub fn stored_topic_config(name: &str, value: &str) -> String {
+    mq_broker::config::TopicConfig::definition(name).map_or(value.to_owned(), |it| stored(it, value))
+}
+
 /// What Kafka shows for a stored value.
 pub(super) fn shown(definition: &ConfigDef, value: &str) -> String {
     let kafkas = OWN_WORDS.iter().find(|(name, _, own)| *name == definition.name && *own == value);

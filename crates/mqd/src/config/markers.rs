@@ -13,8 +13,6 @@ pub(crate) enum Marker {
     /// The first start has not yet created the initial user and applied the state file. A start that fails or is killed
     /// must not turn a new cluster into an existing one, which would keep its open mode.
     FirstStart,
-    /// The directory was first started with `broker.drop_in`. An older deployment must gain no ports from a new image.
-    DropIn,
 }
 
 /// Whether a broker has ever started in this directory.
@@ -26,7 +24,6 @@ impl Marker {
     fn name(self) -> &'static str {
         match self {
             Marker::FirstStart => ".first-start",
-            Marker::DropIn => ".drop-in",
         }
     }
 
@@ -62,14 +59,14 @@ mod tests {
     fn only_a_new_directory_gets_a_marker_and_keeps_it_until_it_is_removed() {
         let scratch = tempfile::tempdir().unwrap();
         let data_dir = &scratch.path().join("data");
-        assert!(Marker::DropIn.holds(data_dir));
+        assert!(Marker::FirstStart.holds(data_dir));
         Marker::FirstStart.set_if_new(data_dir).unwrap();
 
         File::create(data_dir.join(META_FILE)).unwrap();
-        Marker::DropIn.set_if_new(data_dir).unwrap();
-        assert!(Marker::FirstStart.holds(data_dir) && !Marker::DropIn.holds(data_dir));
+        assert!(Marker::FirstStart.holds(data_dir));
 
         Marker::FirstStart.remove(data_dir).unwrap();
+        Marker::FirstStart.set_if_new(data_dir).unwrap();
         assert!(!Marker::FirstStart.holds(data_dir));
     }
 }

@@ -23,6 +23,7 @@ mod suggest;
 pub(crate) mod table;
 mod web;
 
+pub(crate) use drop_in::{Declared, DeclaredTopic, DeclaredUser};
 use key::RawValue;
 pub(crate) use log_level::{LogFormat, LogLevel};
 use message::{did_you_mean, shown};
@@ -49,6 +50,8 @@ pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
     /// The source of each key that is set. Keys without an entry have their default value.
     sources: BTreeMap<&'static str, Source>,
+    /// What the service that this broker replaces asks of the cluster.
+    pub(crate) declared: Declared,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -87,7 +90,12 @@ pub(crate) fn load(
     }
     settings.sort_by_key(|setting| !matches!(setting.source, Source::ImageDefault(_)));
     renamed::check(&settings, &mut problems, &mut warnings);
-    let mut loaded = LoadedConfig { config: Config::default(), sources: BTreeMap::new(), warnings };
+    let mut loaded = LoadedConfig {
+        config: Config::default(),
+        sources: BTreeMap::new(),
+        declared: Declared::default(),
+        warnings,
+    };
     let mut of_image = loaded.config.clone();
     for setting in settings {
         let is_of_image = matches!(setting.source, Source::ImageDefault(_));

@@ -107,7 +107,9 @@ impl Embedded {
         let (stop, stop_ordered) = oneshot::channel();
         let ended = tokio::task::spawn_blocking(move || {
             tokio::runtime::Runtime::new().context("the system gave no threads")?.block_on(async {
-                let running = tokio::time::timeout(START_WAIT, RunningBroker::start(&config, level_handle));
+                let declared = crate::config::Declared::default();
+                let running =
+                    tokio::time::timeout(START_WAIT, RunningBroker::start(&config, &declared, level_handle));
                 let running =
                     running.await.with_context(|| format!("it was in no cluster after {START_WAIT:?}"))??;
                 let (exchanges, session) =

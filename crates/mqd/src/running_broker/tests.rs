@@ -106,7 +106,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 26] = [
+const USED_BY_MQD: [&str; 28] = [
     "broker.stop_timeout",
     "grpc.listen",
     "http.listen",
@@ -127,6 +127,8 @@ const USED_BY_MQD: [&str; 26] = [
     "security.admin_password_file",
     "cluster.state_file",
     "broker.drop_in",
+    "broker.drop_in_root",
+    "security.allow_anonymous",
     "tls.dir",
     "tls.peer_dir",
     "tls.allow_plaintext",

@@ -1,7 +1,7 @@
 //! Applies `cluster.state_file`.
 
 use super::declaration::{self, Declaration, Outcome, summary};
-use crate::config::Config;
+use crate::config::{Config, Declared};
 use anyhow::{Context, anyhow};
 use mq_broker::access::APPLIED_FILES;
 use mq_broker::{Broker, BrokerSession};
@@ -11,11 +11,13 @@ use mq_types::FindingCode;
 use std::path::Path;
 
 /// # Errors
-/// The file cannot be applied, and the cluster is new. Any other cluster serves without it, and reports that in health.
+/// The file cannot be applied, and the cluster is new or the file has a replaced service's definitions. Otherwise the
+/// broker serves without the file, and reports that in health.
 pub(super) async fn apply(
     broker: &Broker,
     session: &BrokerSession,
     config: &Config,
+    declared: &Declared,
     is_founding: bool,
 ) -> anyhow::Result<()> {
     let path = Path::new(&config.cluster.state_file);
@@ -38,7 +40,7 @@ pub(super) async fn apply(
             "{name} is not applied, because the cluster has applied another version since this one; to return to this \
              version, apply it with mqctl"
         ),
-        Err(error) if is_founding => return Err(error),
+        Err(error) if is_founding || declared.has_definitions => return Err(error),
         Err(error) => format!("{error:#}"),
     };
     tracing::warn!("{message}");

@@ -7,10 +7,11 @@ const DOCKERFILE: &str = include_str!("../../../../deploy/Dockerfile");
 /// Every key that the image sets, with another value.
 const MOUNTED: &str = "broker.data_dir = '/volume'\ngrpc.listen = '10.0.0.1:7000'\ngrpc.advertise = 'mq:7000'\n\
                        admin.listen = '127.0.0.1:7002'\nsecurity.allow_insecure_listeners = false\ntls.dir = '/certs'\n\
-                       broker.drop_in = false\n";
+                       broker.drop_in = false\nbroker.drop_in_root = '/'\nsecurity.allow_anonymous = true\n";
 
-/// Adds the variables of the Dockerfile's ENV instructions.
+/// Adds the variables of the Dockerfile's ENV instructions. The directory of the run stands for the container's root.
 pub(crate) fn in_image(run: ConfigRun) -> ConfigRun {
+    let run = run.env("MQ_DEFAULT__BROKER__DROP_IN_ROOT", ".");
     let joined = DOCKERFILE.replace("\\\n", " ");
     let pairs = joined.lines().filter_map(|line| line.strip_prefix("ENV ")).flat_map(str::split_whitespace);
     pairs.map(|pair| pair.split_once('=').unwrap()).fold(run, |run, (name, value)| run.env(name, value))
@@ -30,6 +31,7 @@ fn without_a_file_the_image_serves_its_volume_on_all_addresses() {
     let expected = [
         "data_dir = \"/data\" # MQ_DEFAULT__BROKER__DATA_DIR",
         "drop_in = true # MQ_DEFAULT__BROKER__DROP_IN",
+        "drop_in_root = \".\" # MQ_DEFAULT__BROKER__DROP_IN_ROOT",
         "listen = \"0.0.0.0:9650\" # MQ_DEFAULT__GRPC__LISTEN",
         "advertise = \"127.0.0.1:9650\" # MQ_DEFAULT__GRPC__ADVERTISE",
         "listen = [\"0.0.0.0:9092\"] # broker.drop_in",
@@ -38,6 +40,7 @@ fn without_a_file_the_image_serves_its_volume_on_all_addresses() {
         "listen = \"0.0.0.0:9652\" # MQ_DEFAULT__ADMIN__LISTEN",
         "listen = [\"0.0.0.0:15672\"] # broker.drop_in",
         "allow_insecure_listeners = true # MQ_DEFAULT__SECURITY__ALLOW_INSECURE_LISTENERS",
+        "allow_anonymous = false # MQ_DEFAULT__SECURITY__ALLOW_ANONYMOUS",
     ];
     assert_eq!(changed(&in_image(ConfigRun::print()).accepted()), expected);
     assert_eq!(changed(&in_image(ConfigRun::print()).file("broker.id = 2").accepted())[1..], expected);

@@ -103,6 +103,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/cluster/security::peers::",
     "mq-tests/cluster/setup::first_start::a_standby",
     "mq-tests/cluster/setup::first_start::three_brokers",
+    "mq-tests/cluster/setup::replaced_service::",
     "mq-tests/cluster/setup::round_trip::",
     "mq-tests/release/archive::",
     "mq-tests/release/baselines::json::the_json_of_mqctl",

@@ -16,8 +16,10 @@ section! {
     shards: Number(0..=64) = 0;
     /// The time limit for a graceful shutdown, which completes in-flight requests and then closes the logs.
     stop_timeout: Duration(seconds(1)..=seconds(600)) = seconds(25);
-    /// Whether the broker can replace a Kafka or RabbitMQ container: it serves their usual ports, and reads
-    /// their most common environment variables. The image sets this. It has no effect on a data directory
-    /// that was first started without it.
+    /// Whether the broker replaces a Kafka or RabbitMQ container: it serves their usual ports, and honours
+    /// their environment variables and mounted files, or refuses to start. The image sets this.
     drop_in: Bool = false;
+    /// The directory below which broker.drop_in looks for files such as /etc/rabbitmq/rabbitmq.conf. Change it
+    /// outside a container, where those paths may belong to an installed server.
+    drop_in_root: Path = "/".into();
 }

@@ -9,6 +9,10 @@ section! {
     /// enforced and TLS is required, and Kafka clients may send passwords and tokens without TLS. Enable it
     /// only on a trusted network.
     allow_insecure_listeners: Bool = false;
+    /// Whether the broker starts although its cluster has no credentials, so that it serves anonymous
+    /// clients. The image sets this to false, unless a KAFKA_ variable names a plaintext listener without
+    /// logins. It does not admit anonymous clients to a cluster that enforces logins.
+    allow_anonymous: Bool = true;
     /// The name of the first administrator, who gets the initial password.
     initial_user: Text = "admin".to_owned();
     /// The password of the first administrator. A cluster that is founded with it enforces logins from its

@@ -1,0 +1,191 @@
+//! Applies what the variables of a replaced Kafka service declare: topic defaults, users and topics.
+//!
+//! Kafka reads its variables at every start, and values that were set at run time override them. mq stores one value for
+//! the whole cluster. So a broker remembers the variables of its last start, and applies only those that have changed
+//! since. A broker that remembers none sets only what the cluster lacks.
+
+use super::until_done;
+use crate::config::{Config, Declared, DeclaredTopic, DeclaredUser};
+use anyhow::{Context, ensure};
+use mq_broker::BrokerSession;
+use mq_broker::access::{ADMIN_ROLE, AlterUser, Change, CreateUser};
+use mq_broker::api::Error;
+use mq_broker::auth::{Hash, Password};
+use mq_broker::controller::Request;
+use mq_types::ErrorReason;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The file in the data directory that has the [`Remembered`] variables.
+const FILE: &str = ".variables";
+const DEFAULTS_TABLE: &str = "topic_defaults";
+const USERS_TABLE: &str = "users";
+
+type Entries = BTreeMap<String, String>;
+/// The values of the topic defaults and a digest of each user, under the names of their tables.
+type Remembered = BTreeMap<String, Entries>;
+
+/// # Errors
+/// The cluster refuses a change, or the change could delete records that the operator has not given up.
+pub(super) async fn apply(
+    session: &BrokerSession,
+    config: &Config,
+    declared: &Declared,
+) -> anyhow::Result<()> {
+    let path = config.broker.data_dir.join(FILE);
+    let before = read(&path).with_context(|| format!("could not read {}", path.display()))?;
+    let table = |name| before.as_ref().and_then(|before| before.get(name));
+
+    apply_defaults(session, &declared.topic_defaults, table(DEFAULTS_TABLE)).await?;
+    apply_users(session, &declared.users, table(USERS_TABLE)).await?;
+    for topic in &declared.topics {
+        let created = until_done(|| create_topic(session, config, topic)).await;
+        created
+            .with_context(|| format!("could not create the topic {:?} (KAFKA_CREATE_TOPICS)", topic.name))?;
+    }
+
+    let users = declared.users.iter().map(|user| (user.name.clone(), digest(user))).collect();
+    let tables = [(DEFAULTS_TABLE, declared.topic_defaults.clone()), (USERS_TABLE, users)];
+    let after = Remembered::from(tables.map(|(name, entries)| (name.to_owned(), entries)));
+    if before.as_ref() != Some(&after) {
+        let written = mq_broker::tls::replace_file(&path, &toml::to_string(&after)?, 0o600);
+        written.with_context(|| format!("could not write {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> anyhow::Result<Option<Remembered>> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => Ok(Some(toml::from_str(&text?)?)),
+    }
+}
+
+async fn apply_defaults(
+    session: &BrokerSession,
+    wanted: &Entries,
+    before: Option<&Entries>,
+) -> anyhow::Result<()> {
+    let present = session.image().topic_defaults();
+    let mut set = wanted.clone();
+    set.retain(|name, value| match (before, present.get(name)) {
+        (_, Some(present)) if present == value => false,
+        (Some(before), _) => before.get(name) != Some(value),
+        (None, Some(present)) => {
+            tracing::warn!("the cluster's default {name}={present} overrides the service's {value}");
+            false
+        }
+        (None, None) => true,
+    });
+    let is_withdrawn =
+        |(name, value): &(&String, &String)| !wanted.contains_key(*name) && present.get(*name) == Some(value);
+    let unset =
+        Vec::from_iter(before.into_iter().flatten().filter(is_withdrawn).map(|(name, _)| name.clone()));
+    if set.is_empty() && unset.is_empty() {
+        return Ok(());
+    }
+
+    // Only editing a variable confirms a deletion. One that was removed, or that an older version ignored, does not.
+    let (unconfirmed, fix) = match before {
+        Some(_) => (Entries::new(), "set the removed variable to the value that you want"),
+        None => (set.clone(), "start once without the variable, and then set it again"),
+    };
+    let deletions = session.deletions().of_defaults(&unconfirmed, &unset).await?.of_existing();
+    ensure!(
+        deletions.is_empty(),
+        "the service changes the topic defaults: {}; to accept that, {fix}",
+        deletions.join("; ")
+    );
+
+    let change = || session.configs_to_alter().change_topic_defaults(set.clone(), unset.clone(), false);
+    until_done(change).await.context("could not set the service's topic defaults")?;
+    Ok(())
+}
+
+/// Identifies a user's password and role, without storing the password.
+fn digest(user: &DeclaredUser) -> String {
+    let hash =
+        Hash::Sha256.of(format!("{} {} {}", user.is_administrator, user.name, user.password).as_bytes());
+    u32::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes")).to_string()
+}
+
+async fn apply_users(
+    session: &BrokerSession,
+    wanted: &[DeclaredUser],
+    before: Option<&Entries>,
+) -> anyhow::Result<()> {
+    for user in wanted {
+        let is_new_or_edited = match before {
+            Some(before) => before.get(&user.name) != Some(&digest(user)),
+            None => session.image().access.users.get(&user.name).is_none_or(|it| it.is_placeholder()),
+        };
+        if is_new_or_edited {
+            let put = until_done(|| put_user(session, user)).await;
+            put.with_context(|| format!("could not set up the service's user {:?}", user.name))?;
+        }
+    }
+
+    // A service that lists no users any more has left them to `mqctl` or a state file.
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let listed_before = before.into_iter().flat_map(Entries::keys);
+    for name in listed_before.filter(|name| !wanted.iter().any(|user| user.name == **name)) {
+        let delete = || session.access().change(Change::DeleteUser(name.clone()), false);
+        let deleted = tolerate(until_done(delete).await, ErrorReason::UnknownUser);
+        deleted.with_context(|| {
+            format!("could not delete the user {name:?}, whom the service no longer lists")
+        })?;
+    }
+    Ok(())
+}
+
+/// Keeps the stored keys of an unchanged password, so that the user's connections to other brokers stay open.
+async fn put_user(session: &BrokerSession, user: &DeclaredUser) -> Result<(), Error> {
+    let access = session.access().all()?;
+    let existing = access.users.get(&user.name).filter(|it| !it.is_placeholder());
+    let stored = existing.and_then(|it| it.password.clone());
+    let password =
+        session.authority().derive_keys_if_changed(Password::imported(&user.password)?, stored).await;
+
+    let name = user.name.clone();
+    let role_if = |applies: bool| Vec::from_iter(applies.then(|| ADMIN_ROLE.to_owned()));
+    let change = match existing.map(|it| it.has_role(ADMIN_ROLE)) {
+        None => {
+            let roles = role_if(user.is_administrator);
+            Change::CreateUser(CreateUser { name, password, roles, ..CreateUser::default() }.into())
+        }
+        Some(has_role) if has_role == user.is_administrator && password.is_none() => return Ok(()),
+        Some(has_role) => {
+            let grant = role_if(user.is_administrator && !has_role);
+            let revoke = role_if(!user.is_administrator && has_role);
+            Change::AlterUser(AlterUser { name, password, grant, revoke, ..AlterUser::default() }.into())
+        }
+    };
+    tolerate(session.access().change(change, false).await, ErrorReason::UserExists)
+}
+
+/// An existing topic is left as it is, as in the original image.
+async fn create_topic(session: &BrokerSession, config: &Config, topic: &DeclaredTopic) -> Result<(), Error> {
+    if session.image().topic(&topic.name).is_some() {
+        return Ok(());
+    }
+    let request = Request::CreateTopic {
+        name: topic.name.clone(),
+        topic_id: session.new_topic_id(),
+        partition_count: topic.partition_count,
+        // Only the default may exceed the number of brokers that have joined so far.
+        replication_factor: topic
+            .replication_factor
+            .filter(|it| *it != config.topic_defaults.replication_factor),
+        configs: topic.configs.clone(),
+        validate_only: false,
+    };
+    tolerate(session.change_metadata(request).await.map(drop), ErrorReason::TopicExists)
+}
+
+/// Another broker of the cluster may have just made the same change.
+fn tolerate(result: Result<(), Error>, reason: ErrorReason) -> Result<(), Error> {
+    result.or_else(|error| if error.reason() == reason { Ok(()) } else { Err(error) })
+}
