@@ -50,8 +50,7 @@ pub struct Topic {
     /// The number of replicas of each partition.
     pub replication_factor: Option<Spanned<u32>>,
     /// All configs that are set on the topic.
-    #[serde(default)]
-    pub configs: Configs,
+    pub configs: Option<Configs>,
 }
 
 /// A queue on a topic.
@@ -63,8 +62,7 @@ pub struct Queue {
     /// The name of the queue's group.
     pub group: Spanned<String>,
     /// All configs that are set on the queue.
-    #[serde(default)]
-    pub configs: Configs,
+    pub configs: Option<Configs>,
 }
 
 /// A role that is not built in.

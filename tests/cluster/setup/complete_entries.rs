@@ -66,8 +66,8 @@ fn whatever_is_edited_out_of_an_entry_leaves_the_cluster_and_returns_with_a_reve
         ("quota = { requests = 5 }", "", "requests = 5"),
         ("connections = 7", "", "connections = 7"),
         (r#", "max.message.bytes" = 2000"#, "", "max.message.bytes"),
-        (r#"configs = { retention.ms = "30d", "max.message.bytes" = 2000 }"#, "", "2592000000"),
-        (r#"configs = { attempts.max = 3, dead.letter.topic = "orders.dead" }"#, "", "attempts.max"),
+        (r#"configs = { retention.ms = "30d", "max.message.bytes" = 2000 }"#, "configs = {}", "2592000000"),
+        (r#"configs = { attempts.max = 3, dead.letter.topic = "orders.dead" }"#, "configs = {}", "attempts.max"),
         (r#"compression.type = "zstd""#, "", "zstd"),
     ] {
         assert!(file.contains(old) && exported.contains(lost), "{old}");
@@ -82,6 +82,16 @@ fn whatever_is_edited_out_of_an_entry_leaves_the_cluster_and_returns_with_a_reve
         apply(&mqd, &file, "--yes");
         assert_eq!(local(&mqd, "export"), exported, "{old}");
     }
+}
+
+#[test]
+fn an_entry_without_configs_keeps_and_reports_them() {
+    let mqd = broker_with(STATE);
+    let exported = local(&mqd, "export");
+    let file = Vec::from_iter(STATE.lines().filter(|line| !line.starts_with("configs"))).join("\n");
+    assert_exits(&mqd, &file, "--check", 4, "? topic orders: max.message.bytes=2000");
+    assert_exits(&mqd, &file, "--prune", 0, "? queue orders mailers: attempts.max=3");
+    assert_eq!(local(&mqd, "export"), exported);
 }
 
 #[test]

@@ -70,12 +70,12 @@ fn plan_defaults(plan: &mut StatePlan<'_>, image: &Image) {
     let Some(defaults) = &plan.file.topic_defaults else {
         return before
             .iter()
-            .for_each(|(key, value)| plan.not_listed(&format_args!("topic default {key}={value}")));
+            .for_each(|(key, value)| plan.report.not_listed(&format_args!("topic default {key}={value}")));
     };
 
     let place = plan.place("topic_defaults", "*", defaults);
     let stated = read_configs(plan, ("topic_defaults", "*"), defaults.get_ref(), TopicConfig::check);
-    let (change, lines) = difference("topic defaults", &before, &resulting(plan, &before, stated));
+    let (change, lines) = difference("topic defaults", &before, &stated);
     if !lines.is_empty() {
         plan.add(&place, StateAction::TopicDefaults(change), lines);
     }
@@ -85,22 +85,31 @@ fn plan_defaults(plan: &mut StatePlan<'_>, image: &Image) {
 fn report_unlisted(plan: &mut StatePlan<'_>, image: &Image) {
     for topic in image.names.values().map(|id| &image.topics[id]).filter(|topic| is_exported(image, topic)) {
         if !plan.has("topics", &topic.name) {
-            plan.not_listed(&format_args!("topic {}", topic.name));
+            plan.report.not_listed(&format_args!("topic {}", topic.name));
         }
         for group in topic.queues.keys().filter(|group| *group != DeclaredQueue::GROUP) {
             let name = format!("{} {group}", topic.name);
             if !plan.has("queues", &name) {
-                plan.not_listed(&format_args!("queue {name}"));
+                plan.report.not_listed(&format_args!("queue {name}"));
             }
         }
     }
 }
 
-/// The configs of an existing object after the file is applied.
-fn resulting(plan: &StatePlan<'_>, before: &ConfigMap, stated: ConfigMap) -> ConfigMap {
-    let mut after = if plan.are_entries_complete() { ConfigMap::new() } else { before.clone() };
-    after.extend(stated);
-    after
+/// The configs of a topic or queue after the file is applied. An entry without `configs` leaves them to other tools, so
+/// they are kept, and reported like objects that the file lacks.
+fn resulting(
+    plan: &mut StatePlan<'_>,
+    subject: &str,
+    before: ConfigMap,
+    stated: Option<ConfigMap>,
+) -> ConfigMap {
+    stated.unwrap_or_else(|| {
+        for (key, value) in &before {
+            plan.report.not_listed(&format_args!("{subject}: {key}={value}"));
+        }
+        before
+    })
 }
 
 /// Reports the item with which a count exceeds its limit. The controller checks each item only by itself.
@@ -161,7 +170,8 @@ fn creation(subject: &str, properties: impl Iterator<Item = String>, configs: &C
 
 fn create_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, session: &BrokerSession) {
     let name = topic.name.get_ref();
-    let configs = read_configs(plan, ("topics", name), &topic.configs, TopicConfig::check);
+    let configs = topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
+    let configs = configs.unwrap_or_default();
     let [partition_count, factor] =
         [&topic.partitions, &topic.replication_factor].map(|it| it.as_ref().map(|it| *it.get_ref()));
     let properties = [("partitions", partition_count), ("replication_factor", factor)];
@@ -209,8 +219,8 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
         plan.add(&place, StateAction::Topic(request), [change]);
     }
 
-    let stated = read_configs(plan, ("topics", name), &topic.configs, TopicConfig::check);
-    let configs = resulting(plan, &existing.configs, stated);
+    let stated = topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
+    let configs = resulting(plan, &subject, existing.configs.clone(), stated);
     if configs != existing.configs {
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
         let request = Request::AlterTopicConfigs { name: name.clone(), set, unset, validate_only: false };
@@ -228,12 +238,12 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
     }
     let before = image.topic(topic).and_then(|topic| topic.queues.get(group)).map(|queue| &queue.configs);
     let check = |key: &str, value: &str| QueueConfig::check(&[(key.to_owned(), value.to_owned())].into());
-    let stated = read_configs(plan, ("queues", &format!("{topic} {group}")), &queue.configs, check);
+    let stated = queue.configs.as_ref().map(|it| read_configs(plan, ("queues", &format!("{topic} {group}")), it, check));
 
     let subject = format!("queue {topic} {group}");
     let (configs, changes) = match before {
         None => {
-            let set = stated;
+            let set = stated.unwrap_or_default();
             plan.check(place, QueueConfig::check(&set));
             plan.check(place, QueueConfig::check_honoured(&set, &set));
             let changes = creation(&subject, std::iter::empty(), &set).into();
@@ -247,7 +257,9 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
             );
             // Unsetting `start` would not move the queue, and would hide where it has started.
             after.extend(before.get(START).map(|start| (START.to_owned(), start.clone())));
-            after.extend(resulting(plan, before, stated));
+            let mut managed = before.clone();
+            managed.retain(|key, _| !after.contains_key(key));
+            after.extend(resulting(plan, &subject, managed, stated));
             plan.check(place, QueueConfig::check(&after));
             let (change, lines) = difference(&subject, before, &after);
             plan.check(place, QueueConfig::check_honoured(&change.set, &after));
