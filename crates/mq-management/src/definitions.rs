@@ -18,7 +18,7 @@ mod steps;
 mod unlisted;
 
 pub use report::Report;
-pub use state::{Scope, StateOptions, export_state};
+pub use state::{StateOptions, export_state};
 
 use bytes::Bytes;
 use file::Place;

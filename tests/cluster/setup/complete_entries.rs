@@ -67,7 +67,11 @@ fn whatever_is_edited_out_of_an_entry_leaves_the_cluster_and_returns_with_a_reve
         ("connections = 7", "", "connections = 7"),
         (r#", "max.message.bytes" = 2000"#, "", "max.message.bytes"),
         (r#"configs = { retention.ms = "30d", "max.message.bytes" = 2000 }"#, "configs = {}", "2592000000"),
-        (r#"configs = { attempts.max = 3, dead.letter.topic = "orders.dead" }"#, "configs = {}", "attempts.max"),
+        (
+            r#"configs = { attempts.max = 3, dead.letter.topic = "orders.dead" }"#,
+            "configs = {}",
+            "attempts.max",
+        ),
         (r#"compression.type = "zstd""#, "", "zstd"),
     ] {
         assert!(file.contains(old) && exported.contains(lost), "{old}");

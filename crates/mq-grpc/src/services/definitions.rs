@@ -5,7 +5,7 @@ use crate::services::group::budget::within_budget;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
 use mq_broker::api::invalid;
-use mq_management::definitions::{self, Import, ImportOptions, Scope, StateOptions};
+use mq_management::definitions::{self, Import, ImportOptions, StateOptions};
 use mq_proto::v1;
 
 /// The memory that an export reserves before its size is known, in bytes.
@@ -63,11 +63,7 @@ pub(super) async fn apply_state(
     request: v1::ApplyStateRequest,
 ) -> Answer<v1::ApplyStateResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let options = StateOptions {
-        passwords: request.passwords.into_iter().collect(),
-        scope: if request.prune { Scope::Prune } else { Scope::Entries },
-        accepts_weak_passwords: false,
-    };
+    let options = StateOptions { passwords: request.passwords.into_iter().collect(), prunes: request.prune };
     let import = Import::check_state(&call.broker, request.file, options).await?;
     let are_deletions_allowed = import.report.losses.is_empty() || request.allow_deletions;
     let may_apply = import.report.problems.is_empty() && are_deletions_allowed && !request.validate_only;

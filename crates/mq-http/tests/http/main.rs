@@ -12,4 +12,3 @@ mod queues;
 mod read;
 mod round_trips;
 mod server;
-mod state_scopes;

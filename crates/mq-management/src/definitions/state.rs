@@ -32,28 +32,13 @@ use std::time::Instant;
 /// How many requests the controller is asked to check at the same time.
 const CHECKS_AT_ONCE_MAX: usize = 500;
 
-/// How much of the cluster a state file describes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Scope {
-    /// Only the values that it states. Nothing is reset, revoked or reported as unlisted, so that another source can
-    /// describe the same objects.
-    Values,
-    /// Each entry is complete, and so are the ACLs of each principal that it names. Other objects are reported.
-    #[default]
-    Entries,
-    /// As [`Scope::Entries`], but the users and ACLs that it lacks are removed.
-    Prune,
-}
-
 /// The caller's choices for a state file.
 #[derive(Clone, Default)]
 pub struct StateOptions {
     /// The passwords that the file refers to, by user.
     pub passwords: BTreeMap<String, String>,
-    /// How much of the cluster the file describes.
-    pub scope: Scope,
-    /// Whether a password may be short, because the clients of a replaced service already have it.
-    pub accepts_weak_passwords: bool,
+    /// Whether the users and ACLs that the file lacks are removed, instead of reported.
+    pub prunes: bool,
 }
 
 /// The report on a state file and its steps, as far as the file has been checked.
@@ -83,17 +68,6 @@ impl StatePlan<'_> {
 
     fn has(&self, section: &'static str, name: &str) -> bool {
         self.named.contains(&(section, name.to_owned()))
-    }
-
-    /// Whether a value that an entry lacks is reset.
-    fn are_entries_complete(&self) -> bool {
-        self.options.scope != Scope::Values
-    }
-
-    fn not_listed(&mut self, object: &dyn Display) {
-        if self.are_entries_complete() {
-            self.report.not_listed(object);
-        }
     }
 
     /// Reports the error of a check as a problem.

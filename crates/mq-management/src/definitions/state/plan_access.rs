@@ -1,7 +1,7 @@
 //! Compares the roles, users, ACLs and quotas of a state file with those of the cluster.
 
 use super::actions::{StateAction, UserChange};
-use super::{Scope, StatePlan, plan_removals, resource};
+use super::{StatePlan, plan_removals, resource};
 use crate::definitions::file::Place;
 use crate::definitions::plan_users::NOT_ENFORCED;
 use mq_broker::BrokerSession;
@@ -38,11 +38,11 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
         && file.users.is_empty()
         && file.acls.is_empty()
         && file.default_quota.is_none();
-    let may_prune = plan.options.scope == Scope::Prune && !session.image().access.users.is_empty();
+    let may_prune = plan.options.prunes && !session.image().access.users.is_empty();
     if is_silent && !may_prune {
         return match session.access().all_to_describe() {
             Ok(before) => plan_removals::plan(plan, session, &before, &BTreeSet::new()),
-            Err(_) => plan.not_listed(&"users and ACLs, which only an administrator can list"),
+            Err(_) => plan.report.not_listed(&"users and ACLs, which only an administrator can list"),
         };
     }
     let Ok(before) = session.access().all() else {
@@ -85,7 +85,7 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
 /// Refuses a file after which no administrator could log in. One without a password may have a certificate or a token, but
 /// only its own login proves that.
 fn check_administrators(plan: &mut StatePlan<'_>, session: &BrokerSession, before: &Access, after: &Access) {
-    let remains = |name: &str| plan.options.scope != Scope::Prune || plan.has("users", name);
+    let remains = |name: &str| !plan.options.prunes || plan.has("users", name);
     let remaining =
         Vec::from_iter(after.users.iter().filter(|(name, user)| user.has_role(ADMIN_ROLE) && remains(name)));
     let caller = session.session().logged_in_user();
@@ -151,7 +151,7 @@ impl AccessPlan<'_, '_> {
                 quota.get_ref(),
                 set_quota,
             );
-        } else if self.plan.are_entries_complete() {
+        } else {
             self.quota(&place, name, quota_before, &file::Quota::default(), set_quota);
         }
 
@@ -166,9 +166,6 @@ impl AccessPlan<'_, '_> {
             return;
         }
         let password = has_password.then(|| match password {
-            Some(text) if self.plan.options.accepts_weak_passwords => {
-                Password::imported(text).map_err(|error| error.to_string())
-            }
             Some(text) => Password::new(text.clone()).map_err(|error| error.to_string()),
             None => Err("the request does not have its password".to_owned()),
         });
@@ -184,11 +181,7 @@ impl AccessPlan<'_, '_> {
             self.plan.report.problem(&self.plan.place("users", user, role), &problem);
         }
 
-        let mut all = BTreeSet::from_iter(roles.iter().map(|role| role.get_ref().clone()));
-        if !self.plan.are_entries_complete() {
-            all.extend(self.after.users.get(user).into_iter().flat_map(|user| user.roles.clone()));
-        }
-        all.into_iter().collect()
+        BTreeSet::from_iter(roles.iter().map(|role| role.get_ref().clone())).into_iter().collect()
     }
 
     /// Blocks while a password is hashed.

@@ -3,9 +3,9 @@
 //! A principal that the file names loses its other ACLs. Other users and ACLs are removed only on request, because a
 //! cluster may be described by several files.
 
+use super::StatePlan;
 use super::actions::StateAction;
 use super::plan_access::{STEP_RULES_COUNT, comparable};
-use super::{Scope, StatePlan};
 use crate::definitions::file::Place;
 use mq_broker::BrokerSession;
 use mq_broker::access::{Access, AlterUser, Origin, Rule, Subject, User};
@@ -18,15 +18,12 @@ pub(super) fn plan(
     before: &Access,
     stated_rules: &BTreeSet<Rule>,
 ) {
-    if !plan.are_entries_complete() {
-        return;
-    }
     let file = plan.file;
     let principals = BTreeSet::from_iter(file.acls.iter().map(|acl| acl.principal.get_ref().as_str()));
 
     for role in &before.roles {
         if !plan.has("roles", role) {
-            plan.not_listed(&format_args!("role {role}"));
+            plan.report.not_listed(&format_args!("role {role}"));
         }
     }
     for (name, user) in &before.users {
@@ -34,8 +31,8 @@ pub(super) fn plan(
         if plan.has("users", name) || (user.is_placeholder() && user.quota.is_none()) {
             continue;
         }
-        if plan.options.scope != Scope::Prune {
-            plan.not_listed(&format_args!("user {name}"));
+        if !plan.options.prunes {
+            plan.report.not_listed(&format_args!("user {name}"));
         } else if principals.contains(name.as_str()) {
             let problem =
                 "the file has ACLs for it, but no entry in [[users]]; add the entry, or remove the ACLs";
@@ -49,7 +46,7 @@ pub(super) fn plan(
     }
     plan_rules(plan, before, stated_rules, &principals);
     if let (None, Some(quota)) = (&file.default_quota, before.default_quota) {
-        plan.not_listed(&format_args!("default quota: {quota}"));
+        plan.report.not_listed(&format_args!("default quota: {quota}"));
     }
 }
 
@@ -80,10 +77,10 @@ fn plan_rules(
             Subject::Role(name) => plan.has("roles", name),
             Subject::Everybody => false,
         };
-        if is_declared || principals.contains(rule.subject.as_str()) || plan.options.scope == Scope::Prune {
+        if is_declared || principals.contains(rule.subject.as_str()) || plan.options.prunes {
             removed.push(rule.clone());
         } else {
-            plan.not_listed(&format_args!("ACL {rule}"));
+            plan.report.not_listed(&format_args!("ACL {rule}"));
         }
     }
     // A removal takes a rule with all its origins, so a second step for the same rule would fail.

@@ -170,7 +170,8 @@ fn creation(subject: &str, properties: impl Iterator<Item = String>, configs: &C
 
 fn create_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, session: &BrokerSession) {
     let name = topic.name.get_ref();
-    let configs = topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
+    let configs =
+        topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
     let configs = configs.unwrap_or_default();
     let [partition_count, factor] =
         [&topic.partitions, &topic.replication_factor].map(|it| it.as_ref().map(|it| *it.get_ref()));
@@ -219,7 +220,8 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
         plan.add(&place, StateAction::Topic(request), [change]);
     }
 
-    let stated = topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
+    let stated =
+        topic.configs.as_ref().map(|it| read_configs(plan, ("topics", name), it, TopicConfig::check));
     let configs = resulting(plan, &subject, existing.configs.clone(), stated);
     if configs != existing.configs {
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
@@ -238,7 +240,10 @@ fn configure_queue(plan: &mut StatePlan<'_>, place: &Place, queue: &file::Queue,
     }
     let before = image.topic(topic).and_then(|topic| topic.queues.get(group)).map(|queue| &queue.configs);
     let check = |key: &str, value: &str| QueueConfig::check(&[(key.to_owned(), value.to_owned())].into());
-    let stated = queue.configs.as_ref().map(|it| read_configs(plan, ("queues", &format!("{topic} {group}")), it, check));
+    let stated = queue
+        .configs
+        .as_ref()
+        .map(|it| read_configs(plan, ("queues", &format!("{topic} {group}")), it, check));
 
     let subject = format!("queue {topic} {group}");
     let (configs, changes) = match before {

@@ -23,8 +23,12 @@ struct LoginStyle {
     default_password: &'static str,
 }
 
-const OFFICIAL: LoginStyle =
-    LoginStyle { user: "default_user", password: "default_pass", default_user: "guest", default_password: "guest" };
+const OFFICIAL: LoginStyle = LoginStyle {
+    user: "default_user",
+    password: "default_pass",
+    default_user: "guest",
+    default_password: "guest",
+};
 const BITNAMI: LoginStyle =
     LoginStyle { user: "username", password: "password", default_user: "user", default_password: "bitnami" };
 const LOGIN_STYLES: [LoginStyle; 2] = [OFFICIAL, BITNAMI];
@@ -60,7 +64,8 @@ fn translate_login(translation: &mut Translation<'_>, properties: &mut Propertie
     // Like the keys that they set, the files are not read if mq's own configuration names the first administrator.
     let is_overridden = translation.has_initial_password();
     // Bitnami's image has its default user without any variable for it, unless definitions bring the users.
-    let of_bitnami = properties.take_first(&BITNAMI_VARIABLES).filter(|_| !translation.declared.has_definitions);
+    let of_bitnami =
+        properties.take_first(&BITNAMI_VARIABLES).filter(|_| !translation.declared.has_definitions);
     let mut take = |name: &str| match (properties.take(name), properties.take(&format!("{name}_file"))) {
         (None, Some(file)) if !is_overridden => translation.read_secret(&file),
         (value, _) => value,
