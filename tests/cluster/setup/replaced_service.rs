@@ -119,6 +119,17 @@ fn topic_defaults_follow_their_variables_but_delete_records_only_after_an_edit()
 }
 
 #[test]
+fn a_broker_starts_with_all_of_kafkas_defaults_and_a_tiny_segment_size() {
+    let root = scratch();
+    let defaults = include_str!("../../../crates/mqd/tests/mqd/drop_in/kafka.properties");
+    std::fs::create_dir_all(root.path().join("etc/kafka")).unwrap();
+    write(root.path(), "etc/kafka/server.properties", defaults);
+    let own =
+        "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1 KAFKA_LOG_SEGMENT_BYTES=1024 KAFKA_CREATE_TOPICS=orders";
+    assert_eq!(config(&start(root.path(), &format!("{OPEN} {own}")), "segment.bytes"), "65536");
+}
+
+#[test]
 fn a_variable_that_an_older_version_ignored_deletes_no_records() {
     let root = scratch();
     let mqd = start(root.path(), &format!("{OPEN} KAFKA_CREATE_TOPICS=orders"));

@@ -28,7 +28,9 @@ impl LoadedConfig {
         kafka::translate(&mut translation, &environment);
 
         let Translation { defaults, declared, problems: found, .. } = translation;
-        problems.extend(found.into_iter().take(PROBLEMS_MAX_COUNT));
+        if !found.is_empty() {
+            return problems.extend(found.into_iter().take(PROBLEMS_MAX_COUNT));
+        }
         self.declared = declared;
         for (key, (raw, origin)) in defaults {
             self.set_default(key, raw, &origin, problems);

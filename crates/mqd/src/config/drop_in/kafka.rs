@@ -70,10 +70,10 @@ pub(super) fn translate(translation: &mut Translation<'_>, environment: &Environ
     volumes::refuse_unused(translation, named_paths.chain(DATA_PATHS));
 
     let listeners = listeners::read(translation, &mut properties, environment.host_name());
-    let brokers_count = cluster::translate(translation, &mut properties, &listeners, environment.host_name());
+    let size = cluster::translate(translation, &mut properties, &listeners, environment.host_name());
     let served = listeners::open(translation, &listeners);
     logins::translate(translation, &mut properties, &served);
-    topics::translate(translation, &mut properties, brokers_count);
+    topics::translate(translation, &mut properties, size);
     translate_groups(translation, &mut properties);
     judge(translation, properties, rules::RULES);
 }

@@ -15,6 +15,9 @@ const DATA_PATHS: [&str; 4] =
 /// Where the images take mounted definitions that no property names.
 const DEFINITIONS_FILES: [&str; 2] = ["/etc/rabbitmq/definitions.json", "/app/load_definition.json"];
 
+/// The longest `amqp.consumer_timeout`.
+const CONSUMER_TIMEOUT_MS_MAX: u64 = 24 * 3_600_000;
+
 /// The variables or keys of the first user in one family of images, with the defaults for a missing half.
 struct LoginStyle {
     user: &'static str,
@@ -49,7 +52,15 @@ pub(super) fn translate(translation: &mut Translation<'_>, environment: &Environ
         translation.set_list("amqp.vhosts", others.chain([&host.value]).cloned(), &host.origin);
     }
     if let Some(timeout) = properties.take("consumer_timeout") {
-        translation.set("amqp.consumer_timeout", format_args!("{}ms", timeout.text()), &timeout.origin);
+        match timeout.text().parse::<u64>() {
+            Ok(timeout_ms @ ..=CONSUMER_TIMEOUT_MS_MAX) => {
+                translation.set("amqp.consumer_timeout", format_args!("{timeout_ms}ms"), &timeout.origin);
+            }
+            _ => translation.refuse(
+                &timeout.origin,
+                format_args!("must be at most one day, after which mq redelivers a message; set it to {CONSUMER_TIMEOUT_MS_MAX}"),
+            ),
+        }
     }
     if let Some(size) = properties.take("max_message_size")
         && let Some(size_bytes) = translation.number(&size)

@@ -107,7 +107,10 @@ impl<'a> Translation<'a> {
 
     /// Stops the start. `why` continues a sentence whose subject is the origin, and ends with the fix.
     pub(super) fn refuse(&mut self, origin: &str, why: impl std::fmt::Display) {
-        self.problems.push(format!("{origin} {why}"));
+        let problem = format!("{origin} {why}");
+        if self.problems.last() != Some(&problem) {
+            self.problems.push(problem);
+        }
     }
 
     /// Stops the start unless mq's own configuration has the feature.

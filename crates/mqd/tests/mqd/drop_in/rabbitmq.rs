@@ -110,6 +110,7 @@ fn what_cannot_be_honoured_stops_the_start() {
         (CONFIG_FILE, "ssl_options.fail_if_no_peer_cert = true", "requires a certificate of every client"),
         (CONFIG_FILE, "loopback_users.admin = true", "confines a user"),
         (CONFIG_FILE, "default_permissions.write = ^shop", "restricts the first user"),
+        (CONFIG_FILE, "consumer_timeout = 31622400000", "set it to 86400000"),
         (CONFIG_FILE, "auth_backends.1 = ldap", "asks another system about logins"),
         (CONFIG_FILE, "cluster_formation.classic_config.nodes.1 = rabbit@a", "asks for a cluster"),
         (CONFIG_FILE, "default_pass = $(ABSENT)", "refers to ABSENT, which is not set"),

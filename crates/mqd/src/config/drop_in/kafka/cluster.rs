@@ -7,6 +7,7 @@ use super::listeners::{Endpoint, Listener, Purpose};
 use crate::config::drop_in::properties::{Properties, Property};
 use crate::config::drop_in::translation::{Need, Translation};
 use crate::config::message::shown;
+use std::net::Ipv4Addr;
 
 /// The broker ID of Kafka's node 0, because mq's IDs begin at 1. Kafka's own generated IDs begin at 1001.
 const ID_OF_NODE_ZERO: i64 = 10_000;
@@ -29,43 +30,50 @@ struct Node<'a> {
     host_name: &'a str,
 }
 
-/// Returns the number of brokers that the cluster begins with.
+/// The size with which a cluster begins.
+#[derive(Clone, Copy)]
+pub(super) struct ClusterSize {
+    pub(super) brokers_count: usize,
+    /// The replicas of a topic that does not choose their number.
+    pub(super) replicas_count: usize,
+}
+
 pub(super) fn translate(
     translation: &mut Translation<'_>,
     properties: &mut Properties,
     listeners: &[Listener],
     host_name: &str,
-) -> usize {
+) -> ClusterSize {
     let id = properties.take_first(&["node.id", "broker.id"]);
     let id = id.and_then(|id| Some((translation.number(&id)?, id))).filter(|(number, _)| *number >= 0);
     let node = Node { id, listeners, host_name };
     if let Some(rack) = properties.take("broker.rack") {
         translation.set("broker.rack", rack.text(), &rack.origin);
     }
-    if let Some(roles) = properties.take_first(&["process.roles", "node.role"])
-        && roles.items().all(|role| role == "controller")
-    {
-        let why = "names a dedicated controller, but in mq the brokers run the controller; remove the controller services";
-        translation.refuse(&roles.origin, format_args!("{why}, and {LIST_ALL_BROKERS}"));
-    }
+    let roles = properties.take_first(&["process.roles", "node.role"]);
+    let dedicated = roles.filter(|roles| roles.items().all(|role| role == "controller"));
 
     let list = properties.take_first(&["controller.quorum.voters", "controller.quorum.bootstrap.servers"]);
     let voters = list.as_ref().map_or_else(Vec::new, |list| parse_voters(translation, list));
     let secret = properties.take_first(&["controller.password", "inter.broker.password", "broker.password"]);
     let own_seeds_count = translation.own.peer.seeds.len();
-    match (&list, voters.as_slice()) {
+    match (&dedicated, &list, voters.as_slice()) {
+        (Some(roles), ..) => {
+            let why = "names a dedicated controller, but in mq the brokers run the controller; remove the controller services";
+            translation.refuse(&roles.origin, format_args!("{why}, and {LIST_ALL_BROKERS}"));
+        }
         _ if own_seeds_count > 0 => set_id(translation, &node),
-        (Some(list), [_, _, ..]) => {
+        (_, Some(list), [_, _, ..]) => {
             join(translation, &node, list, &voters);
             if let Some(secret) = secret.filter(|_| translation.own.peer.secret_file.is_empty()) {
                 translation.set("peer.secret", &secret.value, &secret.origin);
             }
         }
-        (Some(list), [voter]) if !node.is(voter) => {
+        (_, Some(list), [voter]) if !node.is(voter) => {
             let why = "names another service as the only voter, but a cluster of mq needs at least two";
             translation.refuse(&list.origin, format_args!("{why}; {LIST_ALL_BROKERS}"));
         }
-        (None, _) => {
+        (_, None, _) => {
             if let Some((2.., id)) = &node.id {
                 refuse_hidden_cluster(translation, &id.origin);
             }
@@ -74,8 +82,8 @@ pub(super) fn translate(
     }
 
     let brokers_count = if own_seeds_count > 0 { own_seeds_count } else { voters.len().max(1) };
-    translate_factors(translation, properties, brokers_count);
-    brokers_count
+    let factor = translate_factors(translation, properties, brokers_count);
+    ClusterSize { brokers_count, replicas_count: factor.min(brokers_count) }
 }
 
 fn parse_voters(translation: &mut Translation<'_>, list: &Property) -> Vec<Voter> {
@@ -149,7 +157,11 @@ fn join(translation: &mut Translation<'_>, node: &Node<'_>, list: &Property, vot
             port: node.controller().map_or(translation.own.peer.listen.port(), |it| it.bound.port),
         },
     };
-    let ip = if LOOPBACK_HOSTS.contains(&advertised.host.as_str()) { "127.0.0.1" } else { "0.0.0.0" };
+    let ip = match advertised.host.parse::<Ipv4Addr>() {
+        Ok(ip) if ip.is_loopback() => ip,
+        _ if advertised.host == "localhost" => Ipv4Addr::LOCALHOST,
+        _ => Ipv4Addr::UNSPECIFIED,
+    };
     let port = node.controller().map_or(advertised.port, |it| it.bound.port);
 
     set_id(translation, node);
@@ -164,8 +176,15 @@ fn join(translation: &mut Translation<'_>, node: &Node<'_>, list: &Property, vot
     translation.set("log.syncfs", false, origin);
 }
 
-fn translate_factors(translation: &mut Translation<'_>, properties: &mut Properties, brokers_count: usize) {
+/// Returns the default replication factor.
+fn translate_factors(
+    translation: &mut Translation<'_>,
+    properties: &mut Properties,
+    brokers_count: usize,
+) -> usize {
+    let mut default = translation.own.topic_defaults.replication_factor as usize;
     if let Some(factor) = properties.take("default.replication.factor") {
+        default = factor.text().parse().unwrap_or(default);
         match translation.number(&factor) {
             Some(2..) if brokers_count == 1 => refuse_hidden_cluster(translation, &factor.origin),
             Some(number) => translation.set("topic_defaults.replication_factor", number, &factor.origin),
@@ -184,6 +203,7 @@ fn translate_factors(translation: &mut Translation<'_>, properties: &mut Propert
             _ => {}
         }
     }
+    default
 }
 
 /// For a property that implies other brokers, which the service does not name. ZooKeeper finds those for Kafka.

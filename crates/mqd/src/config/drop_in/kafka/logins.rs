@@ -112,6 +112,8 @@ fn take_jaas(
 
     let words = options.iter().flatten().flat_map(|options| options.text().split_whitespace());
     let mut paths = Vec::from_iter(words.filter_map(|word| word.strip_prefix(JAAS_OPTION)));
+    // Bitnami's image generates its file unless one is mounted.
+    paths.retain(|path| !JAAS_FILES.contains(path));
     paths.extend(JAAS_FILES.iter().filter(|path| translation.locate(path).is_file()));
     for path in paths {
         texts.extend(translation.read(path).map(|value| Property { origin: shown(path), value }));

@@ -127,7 +127,7 @@ pub(super) const RULES: &[Rule] = &[
                 *ssl.keymanager.* *ssl.keystore.* *ssl.protocol *ssl.provider *ssl.secure.* *ssl.trustmanager.*
                 *ssl.truststore.* *sasl.client.* *sasl.kerberos.* *sasl.login.* *sasl.oauthbearer.* sasl.mechanism
                 sasl.mechanism.* *sasl.server.max.receive.size certificate.password client.listener.name
-                client.sasl.mechanism controller.user inter.broker.user broker.user tls.type tls.truststore.file
+                client.sasl.mechanism* controller.user inter.broker.user broker.user tls.type tls.truststore.file
                 delegation.token.expiry.* delegation.token.max.lifetime.ms password.encoder.*",
         verdict: Verdict::Harmless,
     },

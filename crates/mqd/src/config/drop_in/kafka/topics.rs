@@ -1,6 +1,6 @@
 //! Translates what a Kafka service says about topics: their default configs, and those that exist from the start.
 
-use super::cluster::refuse_hidden_cluster;
+use super::cluster::{ClusterSize, refuse_hidden_cluster};
 use crate::config::drop_in::properties::{Properties, Property};
 use crate::config::drop_in::translation::{DeclaredTopic, Translation};
 use crate::config::message::shown;
@@ -18,13 +18,15 @@ const COARSE_DURATIONS: [(&str, i64, &str); 3] = [
 ];
 /// The largest `limits.request_bytes_max`.
 const MESSAGE_BYTES_MAX: i64 = 1 << 30;
+/// The smallest `segment.bytes`. Services choose less only so that retention acts promptly, which it does in mq anyway.
+const SEGMENT_BYTES_MIN: u32 = 64 << 10;
 /// Kafka's default for `socket.request.max.bytes`.
 const REQUEST_BYTES_DEFAULT: i64 = 100 << 20;
 
 pub(super) fn translate(
     translation: &mut Translation<'_>,
     properties: &mut Properties,
-    brokers_count: usize,
+    cluster: ClusterSize,
 ) {
     for (key, name) in [
         ("topic_defaults.partitions", "num.partitions"),
@@ -35,8 +37,6 @@ pub(super) fn translate(
         }
     }
 
-    // Never electing a replica that lacks records is stricter than either value.
-    properties.take("unclean.leader.election.enable");
     let given = TOPIC_DEFAULTS.iter().filter_map(|(_, name)| Some((*name, properties.take(name)?)));
     let mut by_name = BTreeMap::from_iter(given);
     for (name, unit_ms, name_in_ms) in COARSE_DURATIONS {
@@ -52,16 +52,24 @@ pub(super) fn translate(
         fit_message_size(translation, size, request_size.as_ref());
     }
     if let Some(replicas) = by_name.get("min.insync.replicas") {
-        check_min_insync_replicas(translation, replicas, brokers_count);
+        check_min_insync_replicas(translation, replicas, cluster.replicas_count);
     }
 
-    for (on_topics, on_brokers) in TOPIC_DEFAULTS {
+    if let Some(size) = by_name.get_mut("log.segment.bytes")
+        && size.text().parse().is_ok_and(|size_bytes: u32| size_bytes < SEGMENT_BYTES_MIN)
+    {
+        size.value = SEGMENT_BYTES_MIN.to_string();
+    }
+
+    // The other defaults tune Kafka's files, or allow a loss that mq never risks.
+    let has_effect = |name: &str| TopicConfig::DEFINITIONS.iter().any(|key| key.name == name);
+    for (on_topics, on_brokers) in TOPIC_DEFAULTS.iter().filter(|(name, _)| has_effect(name)) {
         let Some(property) = by_name.get(on_brokers) else { continue };
         if let Some(value) = config_value(translation, on_topics, property) {
             translation.declared.topic_defaults.insert((*on_topics).to_owned(), value);
         }
     }
-    declare_topics(translation, properties, brokers_count);
+    declare_topics(translation, properties, cluster.brokers_count);
 }
 
 /// The value of a topic's config as mq stores it, or else `None` and a problem.
@@ -88,11 +96,11 @@ fn fit_message_size(translation: &mut Translation<'_>, size: &mut Property, requ
 }
 
 /// mq acknowledges a record when a majority of its replicas have it, and cannot wait for more.
-fn check_min_insync_replicas(translation: &mut Translation<'_>, replicas: &Property, brokers_count: usize) {
-    let majority = brokers_count / 2 + 1;
-    if replicas.text().parse().is_ok_and(|asked: usize| asked.min(brokers_count) > majority) {
+fn check_min_insync_replicas(translation: &mut Translation<'_>, replicas: &Property, replicas_count: usize) {
+    let majority = replicas_count / 2 + 1;
+    if replicas.text().parse().is_ok_and(|asked: usize| asked.min(replicas_count) > majority) {
         let why = format_args!(
-            "exceeds the majority of {majority} brokers that acknowledges a record in mq; lower it"
+            "exceeds the majority of {majority} replicas that acknowledges a record in mq; lower it"
         );
         translation.refuse(&replicas.origin, why);
     }
