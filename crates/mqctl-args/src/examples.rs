@@ -321,7 +321,7 @@ pub(crate) const CLUSTER_RAISE_LEVEL: &str = "\
 Examples:
   mqctl cluster raise-level --dry-run
   mqctl cluster raise-level
-  mqctl cluster raise-level 2 --yes
+  mqctl cluster raise-level --yes
 
 Upgrade all brokers first, one at a time. Until the level is raised, each can be rolled back to its old version.";
 

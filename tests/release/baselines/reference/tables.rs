@@ -29,8 +29,7 @@ fn kafkas_configs_are_on_their_page() {
     let mut page = Page::new("kafka-configs", "Kafka's configs", source);
     page.text(
         "Each Kafka 4.3 config is either *honoured*, *kept* (validated, stored and shown, but without effect) or \
-         *refused* (because ignoring it would break a guarantee). Deleting a config always succeeds. A cluster at \
-         [level](../operate/upgrade.md#levels) 1 accepts kept configs without storing them.",
+         *refused* (because ignoring it would break a guarantee). Deleting a config always succeeds.",
     );
     page.text("## Topics");
     page.text("[Topic configs](topic-configs.md) has the defaults and bounds of those that are honoured.");

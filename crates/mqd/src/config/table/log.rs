@@ -14,8 +14,7 @@ section! {
     tail_bytes: Size(0..=1024 * GIB) = BROKER.tail_bytes_max;
     /// The total size of the journals (write-ahead logs) of all shards. In a journal, small batches for many
     /// partitions share one write and one sync (group commit). Up to twice this much memory buffers them
-    /// until they are written to their segments. Requires cluster level 10. 0: each partition is synced
-    /// separately.
+    /// until they are written to their segments. 0: each partition is synced separately.
     journal_bytes: Size(0..=4 * GIB) = BROKER.journal_bytes;
     /// Writes of at least this size bypass the page cache (direct I/O) to save CPU, unless a consumer is near
     /// the end of the partition. Requires ext4 or XFS, Linux 6.1, and log.cached_bytes above 0. 0: disabled.
