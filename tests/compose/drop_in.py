@@ -1,144 +1,164 @@
-"""Runs Compose services that were written for Kafka and RabbitMQ, with only their image, volume and health check changed.
+"""Runs Compose services that were written for Kafka and RabbitMQ, and compares what is in force with what they ask for.
 
-Usage: drop_in.py IMAGE COMPOSE... In each file of `services`, `x-clients` has the addresses for the host and for another
-container, and the login. The client container mounts this Python, because no image with one is at hand.
+Usage: drop_in.py [--only WORD] IMAGE COMPOSE...
+
+Each file of `services` is converted as docs/use/compose.md says. Two extension fields describe the test:
+
+- `x-expect` states what the original image does with the file. kafka_checks.py and amqp_checks.py list its keys.
+- `x-starts` lists the starts, which use new containers on the same volumes. The default is two starts without changes. In an
+  entry, `only` selects some of the services, `change` is merged into each converted service, and `expect` into `x-expect`. With
+  `refused`, every container must exit with an error that contains these texts.
+
+Clients run on the host, and at the end in another container. That container mounts this Python, because no image with one is at hand.
 """
 
-import base64
+import argparse
 import json
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
+import traceback
 from pathlib import Path
 
-import pika
 import yaml
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+
+import amqp_checks
+import kafka_checks
 
 HERE = Path(__file__).resolve().parent
 PROJECT = "mq-drop-in"
-WAIT_MAX_S = 60
+WAIT_MAX_S = 180
 
 
-def use_amqp(address, clients, name):
-    def connect(password):
-        host, port = address.split(":")
-        login = pika.PlainCredentials(clients["user"], password)
-        return pika.BlockingConnection(pika.ConnectionParameters(host, int(port), clients.get("vhost", "/"), login))
-
-    with connect(clients["password"]) as connection:
-        channel = connection.channel()
-        channel.queue_declare(name, durable=True)
-        channel.confirm_delivery()
-        channel.basic_publish("", name, b"hello")
-        assert channel.basic_get(name, auto_ack=True)[2] == b"hello"
-    try:
-        connect("a wrong password")
-    except pika.exceptions.ProbableAuthenticationError:
-        return
-    raise AssertionError("a wrong password is accepted")
+def merged(base, change):
+    """Merges mappings recursively. A null in `change` removes its key."""
+    if not (isinstance(base, dict) and isinstance(change, dict)):
+        return change
+    result = base | {key: merged(base.get(key), value) for key, value in change.items()}
+    return {key: value for key, value in result.items() if value is not None}
 
 
-def use_management(clients):
-    def status(password):
-        login = base64.b64encode(f"{clients['user']}:{password}".encode()).decode()
-        request = urllib.request.Request(f"http://{clients['management']}/api/queues", headers={"authorization": f"Basic {login}"})
-        try:
-            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=WAIT_MAX_S).status
-        except urllib.error.HTTPError as error:
-            return error.code
-
-    assert [status(clients["password"]), status("a wrong password")] == [200, 401]
+def unescaped(value):
+    """Compose requires $$ for a dollar sign, in extension fields too."""
+    return json.loads(json.dumps(value).replace("$$", "$"))
 
 
-def use_kafka(address, clients, name):
-    settings = {"bootstrap.servers": address, "log_level": 0}
-    if "user" in clients:
-        settings |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": clients["user"]}
-        errors = []
-        stranger = Producer(settings | {"sasl.password": "a wrong password", "error_cb": lambda error: errors.append(error.code())})
-        deadline = time.monotonic() + WAIT_MAX_S
-        while KafkaError._AUTHENTICATION not in errors:
-            assert time.monotonic() < deadline, "a wrong password is accepted"
-            stranger.poll(0.1)
-        settings["sasl.password"] = clients["password"]
-
-    producer, failures = Producer(settings), []
-    if not clients.get("auto_create", True):
-        assert producer.list_topics(name, WAIT_MAX_S).topics[name].error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART
-        admin = AdminClient(settings)
-        admin.create_topics([NewTopic(name, 1, 1)])[name].result(WAIT_MAX_S)
-    producer.produce(name, b"hello", on_delivery=lambda error, _: failures.append(error))
-    assert producer.flush(WAIT_MAX_S) == 0 and failures == [None], failures
-    partitions_count = len(producer.list_topics(name, WAIT_MAX_S).topics[name].partitions)
-    assert partitions_count == clients.get("partitions", partitions_count)
-
-    consumer = Consumer(settings | {"group.id": name, "auto.offset.reset": "earliest"})
-    consumer.subscribe([name])
-    record = consumer.poll(WAIT_MAX_S)
-    if record.error():
-        raise KafkaException(record.error())
-    assert record.value() == b"hello"
-    consumer.close()
-
-
-def use(clients, side, name):
-    """`side` is 0 on the host, and 1 in another container."""
-    if "amqp" in clients:
-        use_amqp(clients["amqp"][side], clients, name)
-    else:
-        use_kafka(clients["kafka"][side], clients, name)
-    if "management" in clients and side == 0:
-        use_management(clients)
+def converted(file, image, step):
+    """Replaces the image and the data volume, and removes the health checks and ZooKeeper. Mounted files stay."""
+    names = step.get("only") or [name for name, service in file["services"].items() if "zookeeper" not in service["image"]]
+    services = {}
+    for name in names:
+        service = file["services"][name]
+        mounted_files = [volume for volume in service.get("volumes", []) if volume.startswith("./")]
+        conversion = {
+            "image": image,
+            "volumes": [f"{name}:/data", *mounted_files],
+            "healthcheck": None,
+            "depends_on": [other for other in service.get("depends_on", []) if other in names],
+        }
+        services[name] = merged(merged(service, conversion), step.get("change", {}))
+    return {"services": services, "volumes": dict.fromkeys(file["services"]), "secrets": file.get("secrets", {})}
 
 
 def run(*command):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=3 * WAIT_MAX_S).stdout.strip()
+    ran = subprocess.run(command, check=False, capture_output=True, text=True, timeout=WAIT_MAX_S)
+    assert ran.returncode == 0, f"{' '.join(command)}:\n{ran.stdout}{ran.stderr}"
+    return ran.stdout
 
 
 def start(compose):
+    """Yields the status of each container by its ID until the deadline: "starting", "healthy", "unhealthy" or "exited CODE"."""
     run(*compose, "up", "-d")
-    container, deadline = run(*compose, "ps", "-q"), time.monotonic() + WAIT_MAX_S
-    while run("docker", "inspect", "-f", "{{.State.Health.Status}}", container) != "healthy":
-        assert time.monotonic() < deadline, run(*compose, "logs", "--no-color")
+    containers = run(*compose, "ps", "--all", "-q").split()
+    template = "{{if .State.Running}}{{.State.Health.Status}}{{else}}exited {{.State.ExitCode}}{{end}}"
+    deadline = time.monotonic() + WAIT_MAX_S
+    while time.monotonic() < deadline:
+        yield dict(zip(containers, run("docker", "inspect", "--format", template, *containers).splitlines(), strict=True))
         time.sleep(0.5)
+    raise AssertionError("the containers are still starting")
 
 
-def check(path, image, compose):
+def check_healthy_start(compose):
+    for statuses in start(compose):
+        assert set(statuses.values()) <= {"starting", "healthy"}, f"the start has failed: {list(statuses.values())}"
+        if "starting" not in statuses.values():
+            return
+
+
+def check_refused_start(compose, texts):
+    statuses = next(statuses for statuses in start(compose) if "starting" not in statuses.values())
+    for container, status in statuses.items():
+        assert status.startswith("exited") and status != "exited 0", f"the start was not refused with {texts}: {status}"
+        log = subprocess.run(["docker", "logs", container], check=True, capture_output=True, text=True, timeout=WAIT_MAX_S).stderr
+        assert all(text in log for text in texts), f"the refusal does not name all of {texts}"
+
+
+def check_clients(expect, side, names):
+    """`side` is "host" or "network". The last of `names` is a new topic or queue; the others must have kept their messages."""
+    checks = amqp_checks if "amqp" in expect else kafka_checks
+    checks.check(expect, side, names)
+
+
+def check_clients_in_container(image, expect, names):
+    directories = {"/usr", "/lib", "/lib64", sys.prefix, sys.base_prefix, str(HERE)}
+    mounts = [f"--volume={it}:{it}:ro" for it in directories if Path(it).exists()]
+    options = ["--rm", "--no-healthcheck", "--user=0", f"--network={PROJECT}_default", f"--entrypoint={sys.executable}"]
+    run("docker", "run", *options, *mounts, image, str(HERE / "drop_in.py"), "--client", json.dumps([expect, "network", names]))
+
+
+def check_starts(file, path, image, compose):
+    starts = file.get("x-starts", [{}, {}])
+    names = []
+    for number, step in enumerate(starts, 1):
+        path.write_text(yaml.safe_dump(converted(file, image, step)))
+        # An interrupted run leaves its volumes behind.
+        run(*compose, "down", "--remove-orphans", *(["--volumes"] if number == 1 else []))
+        if "refused" in step:
+            check_refused_start(compose, step["refused"])
+            continue
+
+        check_healthy_start(compose)
+        expect = unescaped(merged(file["x-expect"], step.get("expect", {})))
+        names.append(f"start-{number}")
+        check_clients(expect, "host", names)
+        if number == len(starts):
+            check_clients_in_container(image, expect, [*names, "network"])
+
+
+def passes(path, image, compose):
     file = yaml.safe_load(path.read_text())
-    clients = json.loads(json.dumps(file.pop("x-clients")).replace("$$", "$"))
-    (service,) = file["services"].values()
-    service |= {"image": image, "volumes": ["data:/data"]}
-    service.pop("healthcheck", None)
-    path.write_text(yaml.safe_dump(file | {"volumes": {"data": None}}))
-
     compose = [*compose, "-p", PROJECT, "-f", str(path)]
-    mounts = [f"--volume={it}:{it}:ro" for it in {"/usr", "/lib", "/lib64", sys.prefix, sys.base_prefix, str(HERE)} if Path(it).exists()]
-    in_container = ["docker", "run", "--rm", "--user=0", f"--network={PROJECT}_default", *mounts, f"--entrypoint={sys.executable}", image]
     try:
-        start(compose)
-        use(clients, 0, "first")
-        run(*compose, "down")
-        start(compose)
-        use(clients, 0, "second")
-        run(*in_container, str(HERE / "drop_in.py"), "--client", json.dumps(clients))
+        check_starts(file, path, image, compose)
+    except Exception:  # noqa: BLE001 (the other files still run, and the program fails at the end)
+        print(run(*compose, "logs", "--no-color", "--tail=15"), traceback.format_exc(), f"{path.stem}: FAILED", sep="\n", flush=True)
+        return False
     finally:
         run(*compose, "down", "--volumes")
+    print(f"{path.stem}: ok", flush=True)
+    return True
 
 
 def main():
-    if sys.argv[1] == "--client":
-        use(json.loads(sys.argv[2]), 1, "third")
+    if sys.argv[1:2] == ["--client"]:
+        check_clients(*json.loads(sys.argv[2]))
         return
+
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--only", default="", help="a part of the names of the files to run")
+    parser.add_argument("image")
+    parser.add_argument("compose", nargs="+")
+    arguments = parser.parse_args()
+
     with tempfile.TemporaryDirectory() as directory:
-        for path in sorted(Path(shutil.copytree(HERE / "services", f"{directory}/services")).glob("*.yaml")):
-            check(path, sys.argv[1], sys.argv[2:])
-            print(f"{path.stem}: clients work from the host and from another container", flush=True)
+        services = Path(shutil.copytree(HERE / "services", f"{directory}/services"))
+        paths = sorted(path for path in services.glob("*.yaml") if arguments.only in path.stem)
+        assert paths, f"no file has {arguments.only!r} in its name"
+        failed = [path.stem for path in paths if not passes(path, arguments.image, arguments.compose)]
+    if failed:
+        sys.exit(f"{len(failed)} of {len(paths)} files have failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -69,7 +69,7 @@ fn replace_services(metadata: &Metadata, dir: &Path, compose: &str) -> Result<()
     execute(command_line("python3 -m venv python").current_dir(dir))?;
     let python = || Command::new(dir.join("python/bin/python"));
     execute(python().args(["-m", "pip", "install", "--quiet", "-r"]).arg(tests.join("requirements.txt")))?;
-    execute(python().arg(tests.join("drop_in.py")).arg(PROJECT).args(compose.split(' ')))
+    execute(python().arg("-B").arg(tests.join("drop_in.py")).arg(PROJECT).args(compose.split(' ')))
 }
 
 fn installed_composes() -> Vec<&'static str> {

@@ -14,4 +14,15 @@ services:
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
       KAFKA_NUM_PARTITIONS: 3
       KAFKA_LOG_DIRS: /tmp/kraft-combined-logs
-x-clients: {kafka: ["localhost:9092", "broker:19092"], partitions: 3}
+      KAFKA_LOG_RETENTION_MS: -1
+      KAFKA_LOG_RETENTION_HOURS: 1 # Kafka prefers the milliseconds
+x-expect:
+  kafka: {host: ["localhost:9092"], network: ["broker:19092"]}
+  defaults: {partitions: 3, retention.ms: -1}
+x-starts:
+  - {}
+  - {}
+  - change: {environment: {KAFKA_LOG_RETENTION_MS: null, KAFKA_MESSAGE_MAX_BYTES: 2000000}}
+    expect: {defaults: {retention.ms: 3600000, max.message.bytes: 2000000}}
+  - change: {environment: {KAFKA_LOG_RETENTION_MS: null, KAFKA_LOG_RETENTION_HOURS: null}}
+    expect: {defaults: {retention.ms: 604800000}}

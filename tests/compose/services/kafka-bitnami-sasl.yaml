@@ -10,4 +10,8 @@ services:
       KAFKA_CLIENT_USERS: shop
       KAFKA_CLIENT_PASSWORDS: shop-password
     volumes: ["data:/bitnami/kafka"]
-x-clients: {kafka: ["127.0.0.1:9094", "kafka:9092"], user: shop, password: shop-password}
+x-expect:
+  kafka: {host: ["127.0.0.1:9094"], network: ["kafka:9092"]}
+  logins: {shop: shop-password}
+  mechanisms: [PLAIN, SCRAM-SHA-512]
+  strangers: {user: bitnami}

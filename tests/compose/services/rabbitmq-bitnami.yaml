@@ -9,4 +9,8 @@ services:
       - RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS=true
       - RABBITMQ_LOGS=-
     volumes: ["data:/bitnami/rabbitmq/mnesia"]
-x-clients: {amqp: ["localhost:5672", "rabbitmq:5672"], management: "localhost:15672", user: app, password: bitnami-password}
+x-expect:
+  amqp: {host: "localhost:5672", network: "rabbitmq:5672"}
+  management: localhost:15672
+  logins: {app: bitnami-password}
+  strangers: {user: bitnami, guest: guest}

@@ -12,4 +12,9 @@ services:
       RABBITMQ_DEFAULT_VHOST: tasks
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: -rabbit consumer_timeout 36000000
     volumes: ["data:/var/lib/rabbitmq/mnesia"]
-x-clients: {amqp: ["localhost:5673", "rabbit:5672"], management: "localhost:8080", user: celery, password: "p@ss:w/rd $$1", vhost: tasks}
+x-expect:
+  amqp: {host: "localhost:5673", network: "rabbit:5672"}
+  management: localhost:8080
+  logins: {celery: "p@ss:w/rd $$1"}
+  strangers: {guest: guest}
+  vhost: tasks

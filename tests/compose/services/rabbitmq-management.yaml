@@ -10,4 +10,8 @@ services:
     volumes: ["data:/var/lib/rabbitmq"]
     healthcheck:
       test: [CMD, rabbitmq-diagnostics, -q, ping]
-x-clients: {amqp: ["localhost:5672", "rabbitmq:5672"], management: "localhost:15672", user: admin, password: admin123}
+x-expect:
+  amqp: {host: "localhost:5672", network: "rabbitmq:5672"}
+  management: localhost:15672
+  logins: {admin: admin123}
+  strangers: {guest: guest}

@@ -12,5 +12,8 @@ services:
     volumes: ["data:/var/lib/rabbitmq"]
 secrets:
   password:
-    file: ./rabbitmq-secret.txt
-x-clients: {amqp: ["localhost:5672", "queue:5672"], user: service, password: from-a-secret-file}
+    file: ./files/password.txt
+x-expect:
+  amqp: {host: "localhost:5672", network: "queue:5672"}
+  logins: {service: from-a-secret-file}
+  strangers: {guest: guest}
