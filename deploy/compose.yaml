@@ -19,6 +19,7 @@ x-broker: &broker
     MQ__PEER__SEEDS: mq1:9651,mq2:9651,mq3:9651
     # The volumes are on one file system, where each broker's syncfs would wait for the writes of all.
     MQ__LOG__SYNCFS: "false"
+    MQ__SECURITY__ALLOW_ANONYMOUS: "true" # without a credential or this, the image refuses to start
   mem_limit: 1g # the broker sizes itself for this limit; see docs/operate/sizing.md
   restart: unless-stopped
   stop_grace_period: 30s # longer than broker.stop_timeout
