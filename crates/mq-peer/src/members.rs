@@ -22,6 +22,8 @@ pub struct Members {
     /// The revision of the metadata at which the cluster has closed. Stored, because a broker that starts has no
     /// metadata until a majority runs.
     pub(crate) closed_at: Option<Index>,
+    /// The seeds with which this process has founded the cluster, which may close before all have joined. Not stored.
+    pub(crate) founders: BTreeMap<BrokerId, DirectoryId>,
 }
 
 impl Members {
@@ -37,8 +39,10 @@ impl Members {
             None if is_closed => {
                 self.closed_at = Some(image.revision);
                 self.keys.retain(|broker, known| {
-                    let listed = image.brokers.get(&BrokerId(*broker));
-                    listed.is_some_and(|info| known.directory == info.directory.0)
+                    let broker = BrokerId(*broker);
+                    let listed = image.brokers.get(&broker).map(|info| &info.directory);
+                    let expected = listed.or(self.founders.get(&broker));
+                    expected.is_some_and(|directory| known.directory == directory.0)
                 });
             }
             // A broker that catches up may see images from the time when the cluster was open.
@@ -62,6 +66,12 @@ impl Members {
                 wire::MemberKey { directory: peer.directory.0.to_vec(), key: key.to_vec() },
             );
         }
+    }
+
+    /// Remembers a seed that has agreed to found the cluster. It counts as a member before the metadata lists it.
+    pub fn note_founder(&mut self, seed: &Hello) {
+        self.founders.insert(seed.broker, seed.directory);
+        self.note(seed);
     }
 
     /// The keys of these brokers, for peers that have never met them. An open broker vouches for nobody, since

@@ -93,7 +93,11 @@ impl Roster {
             age,
             cluster_level: (cluster_level > 0).then_some(Level(cluster_level)),
             key: private_key.try_into().ok().map(DirectoryKey),
-            members: Members { keys: members, closed_at: (closed_at > 0).then_some(Index(closed_at)) },
+            members: Members {
+                keys: members,
+                closed_at: (closed_at > 0).then_some(Index(closed_at)),
+                ..Members::default()
+            },
             given_up_clusters,
             peers,
         })

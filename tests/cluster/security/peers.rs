@@ -1,5 +1,6 @@
 //! Who may join a cluster that enforces logins without TLS, and that its members stay together without a secret.
 
+use super::provider::{AUDIENCE, ISSUER, SigningKey};
 use super::socket::plain;
 use super::{WAIT_LIMIT, assert_has, wait_for};
 use mq_peer::wire::{self, Purpose};
@@ -9,6 +10,7 @@ use mq_tests::process::{other_mqd, program, scratch};
 use mq_tests::secured::{generate_certs, mqctl, stderr, stdout};
 use mq_types::{BrokerId, Levels};
 use mq_wait::{require, wait_at_most};
+use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -143,6 +145,19 @@ fn no_cluster_is_founded_with_a_seed_that_lacks_the_password() {
     restart_with(&mut cluster, 0, &[(PASSWORD, "the right password")]);
     assert_stays_out(&mut cluster, 1, &[]);
     assert!(!cluster.log(0).contains("founding a cluster"));
+}
+
+#[test]
+fn seeds_without_a_secret_found_a_cluster_whose_issuer_enforces_logins_at_once() {
+    let dir = scratch();
+    let mut cluster = four_brokers(dir.path());
+    let keys = cluster.scratch_path("keys.json");
+    std::fs::write(&keys, json!({"keys": [SigningKey::new("today").jwk()]}).to_string()).unwrap();
+    cluster.set("MQ__OIDC__ISSUER", ISSUER);
+    cluster.set("MQ__OIDC__AUDIENCE", AUDIENCE);
+    cluster.set("MQ__OIDC__KEYS", keys.to_str().unwrap());
+    wait_until_whole(&mut cluster, 3);
+    assert_stays_out(&mut cluster, 3, &[]);
 }
 
 #[test]

@@ -49,6 +49,9 @@ impl Peers {
                     break (cluster_id, true, level, answers);
                 }
                 Founding::Found(level) => {
+                    let members = &mut self.identity.roster.lock().members;
+                    let seeds = answers.values().flatten().filter(|seed| seed.broker != own.broker);
+                    seeds.for_each(|seed| members.note_founder(seed));
                     break (uuid::Uuid::new_v4().to_string(), false, Some(level), answers);
                 }
                 Founding::Wait(_) if began.elapsed() < QUIET_WAIT => {}

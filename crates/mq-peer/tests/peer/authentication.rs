@@ -137,6 +137,15 @@ fn a_cluster_closes_only_from_level_16_and_no_older_image_opens_it() {
 }
 
 #[test]
+fn a_founding_seed_stays_a_member_if_the_cluster_closes_before_it_has_joined() {
+    let seed = present(empty(3));
+    let mut members = Members::default();
+    members.note_founder(&seed);
+    members.follow(&image(1, PEER_PROOFS.level), true);
+    assert!(admits(&present(member(1)), &members, None, &seed, Evidence::Key));
+}
+
+#[test]
 fn a_secret_is_required_before_there_is_metadata_except_of_older_clusters() {
     let explicit = Secret::derive("one", PeerSecret);
     let password = Secret::derive("one", InitialPassword);
