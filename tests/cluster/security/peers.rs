@@ -302,7 +302,7 @@ fn an_enforcing_cluster_of_the_released_build_is_upgraded_without_a_secret() {
         }
     }
     until_done(&mut cluster, "cluster raise-level 16 --yes");
-    cluster.kill_all();
+    (0..3).for_each(|broker| cluster.kill(broker));
     wait_until_whole(&mut cluster, 3);
     assert_stays_out(&mut cluster, 3, &[]);
 }
