@@ -9,7 +9,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use mq_benches::bench::Run;
 use mq_benches::client::connect;
-use mq_benches::cluster::Cluster;
+use mq_benches::cluster::{Cluster, retry};
 use mq_benches::report::{Entry, Row, Target};
 use mq_proto::v1::{self, producer_service_client::ProducerServiceClient};
 use std::net::SocketAddr;
@@ -88,8 +88,14 @@ fn rates<const WAYS: usize>(
     let (file, broker) = (cluster.dir.path().join("password"), &mut cluster.brokers[0]);
     std::fs::write(&file, PASSWORD)?;
     broker.set_variable("MQ__SECURITY__ADMIN_PASSWORD_FILE", file);
+    broker.set_variable("MQ__SECURITY__PUBLIC_HEALTH_CHECKS", "true");
     broker.kill()?;
     broker.start_again()?;
+    let credentials = Some(mq_client::Credentials::password("admin", PASSWORD));
+    let options = mq_client::Options { credentials, ..Default::default() };
+    let endpoint = broker.grpc.to_string();
+    cluster.client =
+        retry(|| Ok(cluster.runtime.block_on(mq_client::Client::connect([&endpoint], options.clone()))?))?;
     cluster.leaders(TOPIC)?;
     let mut rates = [const { Vec::new() }; WAYS];
     for round in 0..=run.arguments.rounds() {

@@ -34,10 +34,6 @@ pub(crate) fn secure(cluster: &mut Cluster) -> Result<()> {
     }
     cluster.client = connect(cluster, "admin")?;
     cluster.runtime.block_on(async {
-        cluster
-            .client
-            .set_mode(v1::SetModeRequest { mode: v1::Mode::Enforce.into(), ..Default::default() })
-            .await?;
         cluster.client.create_user(user(USER)).await?;
         let rules = vec![rule(v1::Operation::Read), rule(v1::Operation::Write)];
         Ok(cluster.client.add_rules(v1::AddRulesRequest { rules, ..Default::default() }).await?)

@@ -288,8 +288,13 @@ impl Mqd {
 
     /// Gets a page from the admin port: the status line and the body.
     pub fn admin_get(&self, path: &str) -> (String, String) {
-        let response =
-            self.exchange(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"));
+        self.admin_get_as(path, "")
+    }
+
+    /// The same with this value of the header `authorization`. An empty one is no login.
+    pub fn admin_get_as(&self, path: &str, authorization: &str) -> (String, String) {
+        let headers = format!("Host: localhost\r\nAuthorization: {authorization}\r\nConnection: close");
+        let response = self.exchange(&format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n"));
         let status = response.lines().next().unwrap_or_default();
         let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
         (status.to_owned(), body.to_owned())

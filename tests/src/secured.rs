@@ -30,9 +30,7 @@ impl Secured {
             .envs(environment.iter().copied());
         let mut mqd = Mqd::spawn(command, &data_dir, grpc, admin);
         mqd.ready_line();
-        let broker = Secured { mqd, peer, certs };
-        broker.admin("auth enforce");
-        broker
+        Secured { mqd, peer, certs }
     }
 
     /// Runs `mqctl` with TLS and without a login.

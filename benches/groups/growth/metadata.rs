@@ -62,6 +62,7 @@ pub(super) fn rules(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Resu
     let (password_file, broker) = (cluster.dir.path().join("admin.password"), &mut cluster.brokers[0]);
     std::fs::write(&password_file, PASSWORD)?;
     broker.set_variable("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password_file);
+    broker.set_variable("MQ__SECURITY__PUBLIC_HEALTH_CHECKS", "true");
     broker.kill()?;
     broker.start_again()?;
     let (runtime, credentials) =

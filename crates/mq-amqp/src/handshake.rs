@@ -8,7 +8,6 @@ use crate::server::Server;
 use bytes::Bytes;
 use mq_amqp_wire::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Table, Value};
 use mq_broker::BrokerSession;
-use mq_broker::access::Mode;
 use mq_broker::auth::{Credentials, sasl};
 use mq_broker::tls::{self, Certificate};
 use mq_exchanges::refusal::{ACCESS_REFUSED, COMMAND_INVALID, NOT_ALLOWED};
@@ -170,8 +169,8 @@ async fn log_in(
     };
     let credentials = credentials.ok_or_else(|| refused("The response is malformed."))?;
     let mut login = Login::new(&server.pool.broker, Arc::clone(connection));
-    // Clients cannot connect without credentials, and send guest/guest. An open cluster does not look at them.
-    if server.pool.broker.authority().mode() != Mode::Open {
+    // Clients cannot connect without credentials, and send guest/guest. Checking those in vain would cost a hash.
+    if server.pool.broker.authority().checks_logins() {
         login.log_in(credentials).await;
     }
     login.admit("connection.open").cloned().map_err(|error| match error.reason() {

@@ -110,21 +110,37 @@ impl Authority {
         }
     }
 
+    /// Counts the OIDC issuer, if there is one, as a credential that turns enforcement on. Only the thread of
+    /// [`Authority::set_access`] may call this.
+    pub fn enforce_for_issuer(&self) {
+        let before = self.policy.load();
+        if self.has_issuer() && !before.has_enforcing_issuer {
+            let mut policy = Policy::compile(Arc::clone(&before.access), Some(&before));
+            policy.has_enforcing_issuer = true;
+            self.policy.store(Arc::new(policy));
+            self.changes.send_replace(());
+        }
+    }
+
     /// The mode in force on this broker.
     pub fn mode(&self) -> Mode {
         self.mode_under(&self.policy.load())
     }
 
-    /// The warning for a broker on which users have passwords, but a client with a wrong one has access all the same.
-    pub fn unchecked_passwords(&self) -> Option<String> {
+    /// Whether this broker accepts the tokens of an OIDC issuer.
+    pub fn has_issuer(&self) -> bool {
+        self.tokens.is_some()
+    }
+
+    /// The cluster's mode, as far as this broker knows its credentials. [`Authority::mode`] may be stricter.
+    pub fn cluster_mode(&self) -> Mode {
+        self.policy.load().mode()
+    }
+
+    /// Whether a login can make a difference. An open cluster without users treats all clients alike.
+    pub fn checks_logins(&self) -> bool {
         let policy = self.policy.load();
-        let mode = self.mode_under(&policy);
-        (mode != Mode::Enforce && policy.access.users.values().any(|user| user.password.is_some())).then(|| {
-            format!(
-                "users have passwords, but the authorization mode is {mode}, so a client with a wrong password or none can \
-                 read, write and delete all data; run `mqctl auth enforce`"
-            )
-        })
+        self.mode_under(&policy) != Mode::Open || !policy.access.users.is_empty()
     }
 
     /// See [`Options::virtual_hosts`].
@@ -143,7 +159,7 @@ impl Authority {
     /// Checks that the client of an open call is still logged in.
     ///
     /// # Errors
-    /// UNAUTHENTICATED or SESSION_EXPIRED, while rules are enforced.
+    /// UNAUTHENTICATED or SESSION_EXPIRED, while rules are enforced, or after a known user's wrong password.
     pub fn admit(&self, session: &Session) -> Result<(), Error> {
         self.check(session, "continue an open call", |_| true)
     }
@@ -223,7 +239,8 @@ impl Authority {
 
     /// Whether [`Authority::authorize`] would succeed. Nothing is audited: this is for leaving things out of lists.
     pub fn allows(&self, session: &Session, permission: Permission<'_>) -> bool {
-        self.mode() != Mode::Enforce || self.grants(session, permission)
+        self.outcome_for(&self.policy.load(), session) != Some(Outcome::Refused)
+            || self.grants(session, permission)
     }
 
     /// What [`Authority::allows`] would say if rules were enforced.
@@ -321,7 +338,12 @@ impl Authority {
     }
 
     pub(crate) fn mode_under(&self, policy: &Policy) -> Mode {
-        if self.options.always_enforces { Mode::Enforce } else { policy.access.mode() }
+        if self.options.always_enforces { Mode::Enforce } else { policy.mode() }
+    }
+
+    /// What becomes of a call of this client that is not allowed. `None`: it is carried out without a word.
+    pub(crate) fn outcome_for(&self, policy: &Policy, session: &Session) -> Option<Outcome> {
+        if session.is_impostor() { Some(Outcome::Refused) } else { Outcome::in_mode(self.mode_under(policy)) }
     }
 
     pub(crate) fn check(
@@ -331,7 +353,7 @@ impl Authority {
         is_allowed: impl FnOnce(&Rights<'_>) -> bool,
     ) -> Result<(), Error> {
         let policy = self.policy.load();
-        let Some(outcome) = Outcome::in_mode(self.mode_under(&policy)) else { return Ok(()) };
+        let Some(outcome) = self.outcome_for(&policy, session) else { return Ok(()) };
         let Err(error) = judge(&policy, session, action, is_allowed) else { return Ok(()) };
         self.audit.refusal(session, action, outcome, &error);
         if outcome == Outcome::Refused { Err(error) } else { Ok(()) }
@@ -371,7 +393,7 @@ pub(crate) fn rights<'policy>(
         Principal::Rejected(rejection) if rejection.policy_version != policy.version => {
             return Err(Error::SessionExpired { why: "its login had failed, and users have changed since" });
         }
-        _ if policy.access.users.is_empty() => NO_USERS,
+        _ if policy.access.users.is_empty() && !policy.has_enforcing_issuer => NO_USERS,
         Principal::Rejected(rejection) => &rejection.why,
         _ => NOT_LOGGED_IN,
     };

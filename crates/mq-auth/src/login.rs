@@ -97,6 +97,8 @@ pub(crate) struct Rejected {
     attempt: Attempt,
     why: String,
     holds_for: Duration,
+    /// See [`Rejection::is_impostor`].
+    is_impostor: bool,
 }
 
 /// A login as the audit log shows it. Only a user who exists is named: people type their password there. Other names
@@ -117,7 +119,17 @@ impl fmt::Display for Attempt {
 
 impl Rejected {
     pub(crate) fn because(why: impl Into<String>) -> Rejected {
-        Rejected { attempt: Attempt::default(), why: why.into(), holds_for: REJECTION_HOLDS_FOR }
+        Rejected {
+            attempt: Attempt::default(),
+            why: why.into(),
+            holds_for: REJECTION_HOLDS_FOR,
+            is_impostor: false,
+        }
+    }
+
+    /// Says the same whether the key exists or not.
+    pub(crate) fn access_key(exists: bool) -> Rejected {
+        Rejected { is_impostor: exists, ..Rejected::because("wrong access key or secret") }
     }
 
     /// Says the same whether the user exists or not.
@@ -138,6 +150,7 @@ impl Rejected {
                 exists: policy.access.users.contains_key(user),
                 must_wait: failure != Failure::Wrong,
             },
+            is_impostor: policy.access.users.get(user).is_some_and(|user| !user.is_placeholder()),
             ..rejected
         }
     }
@@ -227,16 +240,17 @@ impl Authority {
         client: &Session,
         login: Result<Login, Rejected>,
     ) -> Session {
-        let Rejected { attempt, why, holds_for } = match login {
+        let Rejected { attempt, why, holds_for, is_impostor } = match login {
             Ok(login) => return client.with(Principal::User(Arc::new(login))),
             Err(rejected) => rejected,
         };
-        if let Some(outcome) = Outcome::in_mode(self.mode_under(policy)) {
-            self.audit.refusal(client, attempt, outcome, &why);
+        let holds_until = Instant::now() + holds_for;
+        let rejection = Arc::new(Rejection { why, is_impostor, policy_version: policy.version, holds_until });
+        let session = client.with(Principal::Rejected(Arc::clone(&rejection)));
+        if let Some(outcome) = self.outcome_for(policy, &session) {
+            self.audit.refusal(client, attempt, outcome, &rejection.why);
         }
-        let rejection =
-            Rejection { why, policy_version: policy.version, holds_until: Instant::now() + holds_for };
-        client.with(Principal::Rejected(Arc::new(rejection)))
+        session
     }
 
     async fn check_token(&self, token: &str) -> Result<Login, Rejected> {
@@ -260,7 +274,9 @@ impl Authority {
         }
         match self.check_token(secret.trim()).await {
             Ok(login) => Ok(login),
-            Err(rejected) => as_password.await.map_err(|_| rejected),
+            Err(rejected) => {
+                as_password.await.map_err(|wrong| Rejected { is_impostor: wrong.is_impostor, ..rejected })
+            }
         }
     }
 

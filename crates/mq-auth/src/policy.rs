@@ -10,8 +10,8 @@ use crate::session::{Login, Proof, Session, Token};
 use foldhash::{HashMap, HashSet};
 use ipnet::IpNet;
 use mq_model::access::{
-    ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Operation, Origin, Quota, ResourceType, Rule, RuleList,
-    Subject, built_in_rules,
+    ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Mode, Operation, Origin, Quota, ResourceType, Rule,
+    RuleList, Subject, built_in_rules,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,6 +27,8 @@ pub(crate) struct Policy {
     pub(crate) keys: HashMap<String, (String, AccessKey)>,
     /// The virtual hosts in which some user has or had a RabbitMQ permission.
     pub(crate) permitted_hosts: HashSet<String>,
+    /// Whether an OIDC issuer turns enforcement on while there are no users.
+    pub(crate) has_enforcing_issuer: bool,
     users: HashMap<String, CompiledUser>,
     roles: HashMap<String, Arc<RuleSet>>,
     everybody: Arc<RuleSet>,
@@ -128,12 +130,22 @@ impl Policy {
         Policy {
             keys,
             permitted_hosts,
+            has_enforcing_issuer: before.is_some_and(|before| before.has_enforcing_issuer),
             users: users.collect(),
             roles,
             everybody,
             by_subject,
             access,
             version,
+        }
+    }
+
+    /// The cluster's mode. A cluster without users has stored none.
+    pub(crate) fn mode(&self) -> Mode {
+        if self.has_enforcing_issuer && self.access.users.is_empty() {
+            Mode::Enforce
+        } else {
+            self.access.mode()
         }
     }
 

@@ -8,6 +8,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use tokio::time::Instant;
 
+/// The listener of [`Session::configuration`].
+const CONFIGURATION_LISTENER: &str = "configuration";
+
 /// Who is calling, and from where. Only [`crate::Authority`] makes sessions of users.
 #[derive(Clone, Debug)]
 pub struct Session {
@@ -24,7 +27,8 @@ pub struct Session {
 pub(crate) enum Principal {
     /// The client has shown no credentials.
     Anonymous,
-    /// The client's credentials were not accepted. It counts as anonymous while rules are not enforced.
+    /// The client's credentials were not accepted. It counts as anonymous while rules are not enforced, unless it has
+    /// claimed to be a known user.
     Rejected(Arc<Rejection>),
     User(Arc<Login>),
     /// The client has come through the socket in the data directory, and could read the directory as well.
@@ -85,6 +89,8 @@ impl Login {
 pub(crate) struct Rejection {
     /// What the client is told.
     pub(crate) why: String,
+    /// Whether the client has named a known user or access key, and so is refused in every mode.
+    pub(crate) is_impostor: bool,
     /// The version of the policy that has rejected the credentials. A later one may accept them.
     pub(crate) policy_version: u64,
     /// Until when the same credentials are not checked again on the same connection.
@@ -109,6 +115,16 @@ impl Session {
             principal: Principal::Local,
             ..Session::anonymous((Ipv4Addr::LOCALHOST, 0).into(), listener)
         }
+    }
+
+    /// The [`Session::local`] one in which a starting broker applies its configuration.
+    pub fn configuration() -> Session {
+        Session::local(CONFIGURATION_LISTENER)
+    }
+
+    /// Whether this is the [`Session::configuration`] one.
+    pub fn is_configuration(&self) -> bool {
+        self.is_local() && self.listener == CONFIGURATION_LISTENER
     }
 
     /// The session of a call that another broker has checked and forwarded. It has no rights of its own.
@@ -168,6 +184,11 @@ impl Session {
     /// When the client's token or certificate expires, in ms since the Unix epoch.
     pub fn expires_at_ms(&self) -> Option<i64> {
         self.login()?.expires_at_ms()
+    }
+
+    /// Whether the client has failed to log in as a known user.
+    pub(crate) fn is_impostor(&self) -> bool {
+        matches!(&self.principal, Principal::Rejected(rejection) if rejection.is_impostor)
     }
 
     pub(crate) fn login(&self) -> Option<&Login> {

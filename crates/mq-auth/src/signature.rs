@@ -98,7 +98,7 @@ impl Signature {
         let (pair, mut lockout) = (Pair::new(client.ip(), self.key_id.as_bytes()), authority.lockout.lock());
         match (lockout.check(&pair).and_then(|()| lockout.note(pair, is_right, None)), found) {
             (Ok(()), Some((user, key))) => Ok(Login { user: user.clone(), proof: Proof::Key(key.clone()) }),
-            (Ok(()) | Err(Failure::Wrong), _) => Err(Rejected::because("wrong access key or secret")),
+            (Ok(()) | Err(Failure::Wrong), _) => Err(Rejected::access_key(found.is_some())),
             (Err(wait), _) => Err(Rejected::password(policy, found.map_or("", |(user, _)| user), wait)),
         }
     }

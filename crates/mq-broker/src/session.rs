@@ -18,6 +18,7 @@ mod connections;
 mod deletions;
 mod diagnosis;
 mod disk_use;
+mod first_credential;
 mod groups;
 mod halves;
 mod held_back;

@@ -21,10 +21,8 @@ pub use report::Report;
 pub use state::{StateOptions, export_state};
 
 use bytes::Bytes;
-use file::Place;
 use futures::future::BoxFuture;
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMIN_ROLE, Access, Change, Mode};
 use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::Error;
 use mq_exchanges::{Exchanges, VirtualHost};
@@ -102,23 +100,6 @@ impl Import {
         })
     }
 
-    /// Makes the import enforce logins as soon as an administrator has a password. An interrupted import may have got so far.
-    pub fn enforce_logins(&mut self, access: &Access) {
-        let has_password =
-            access.users.values().any(|user| user.has_role(ADMIN_ROLE) && user.password.is_some());
-        let gives_password = self.steps.iter().any(|step| step.action.makes_administrator_with_password());
-        if access.mode() != Mode::Enforce && (has_password || gives_password) {
-            let at = self
-                .steps
-                .iter()
-                .rposition(|step| step.action.makes_administrator())
-                .map_or(0, |last| last + 1);
-            let action = Action::Access(Change::SetMode(Mode::Enforce.into()));
-            self.steps.insert(at, Step { place: Place::of_file("mode"), host: String::new(), action });
-            self.report.notes.retain(|note| !note.ends_with(plan_users::NOT_ENFORCED));
-        }
-    }
-
     /// How many steps the import has. The same definitions give the same steps, also when some are done. A state file gives
     /// only the steps that are left.
     pub fn steps_count(&self) -> usize {
@@ -136,7 +117,13 @@ impl Import {
     ) -> BoxFuture<'a, Result<usize, Error>> {
         assert!(self.report.problems.is_empty(), "a file with problems is not imported");
         let deadline = Instant::now() + SLICE_MIN.max(self.check_took * SLICE_PER_CHECK);
-        Box::pin(steps::apply(session, &self.steps, first, deadline))
+        Box::pin(async move {
+            // The step of the first user would be refused too, but only after the steps before it.
+            if self.steps.iter().any(|step| step.action.makes_administrator()) {
+                session.access().check_first_user().await?;
+            }
+            steps::apply(session, &self.steps, first, deadline).await
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use crate::clock::wall_ms;
 use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::options::{Options, StartError};
 use mq_auth::Authority;
-use mq_model::access::Mode;
+use mq_model::access::{CHOSEN_MODE, Mode};
 use mq_model::image::Image;
 use mq_tls::{AdvertisedHost, Expiry, LoadError, Tls};
 use mq_types::{BrokerId, FindingCode};
@@ -71,6 +71,9 @@ impl Security {
     /// to be in force when its call returns.
     pub(crate) fn follow(&self, before: &Image, image: &Image) {
         self.authority.set_access(&image.access);
+        if image.has(CHOSEN_MODE) {
+            self.authority.enforce_for_issuer();
+        }
         if before.is_known() && self.authority.mode() != Mode::Open {
             let directory = |image: &Image, broker| image.brokers.get(broker).map(|info| info.directory);
             for broker in image.brokers.keys().filter(|id| directory(before, id) != directory(image, id)) {

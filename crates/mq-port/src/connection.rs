@@ -74,6 +74,9 @@ impl Connection {
     pub(crate) fn admit(&self, client: &BrokerSession, call: &str) -> Result<(), Error> {
         let admitted = client.authority().admit_call(client.session(), call);
         admitted.and_then(|()| self.note_login(client)).inspect_err(|error| client.count_rejection(error))?;
+        if let Some(listed) = &self.listed {
+            listed.note_call(call);
+        }
         client.count_request();
         Ok(())
     }

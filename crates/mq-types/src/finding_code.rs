@@ -189,9 +189,6 @@ codes! {
     /// No leader responds for one of the group's partitions, so its lag is unknown. `mqctl explain partition` shows the
     /// cause.
     PartitionUnavailable = "PARTITION_UNAVAILABLE";
-    /// Users have passwords, but the broker does not enforce authorization, so a client with a wrong password has full
-    /// access. Run `mqctl auth enforce` when all clients log in.
-    PasswordsNotChecked = "PASSWORDS_NOT_CHECKED";
     /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.
     PeerUnreachable = "PEER_UNREACHABLE";
     /// This cluster was promoted, and its former primary may still accept writes. Run `mqctl standby promote --fence`, or

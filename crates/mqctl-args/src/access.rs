@@ -6,6 +6,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, ValueHint};
 use mq_client::v1::{Operation, Resource};
 
+use crate::auth_mode::AuthMode;
 use crate::output::OutputArgs;
 use crate::{
     examples::access as examples,
@@ -91,6 +92,9 @@ pub struct UserCreate {
     /// The user's roles, e.g. reader, writer, operator, admin
     #[arg(long = "role", value_name = "ROLE", value_delimiter = ',')]
     pub roles: Vec<String>,
+    /// For the first user: the cluster's mode [default: enforce; required if anonymous clients are connected]
+    #[arg(long, value_name = "MODE")]
+    pub auth_mode: Option<AuthMode>,
     #[command(flatten)]
     pub password: NewPassword,
 }

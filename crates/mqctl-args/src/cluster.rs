@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use mq_client::v1::TopicPartition;
 
+use crate::auth_mode::AuthMode;
 use crate::examples;
 use crate::group::OneGroup;
 use crate::output::OutputArgs;
@@ -152,6 +153,9 @@ pub struct ClusterRaiseLevel {
     /// The new level [default: the newest that all brokers support]
     #[arg(value_parser = clap::value_parser!(i32).range(1..))]
     pub level: Option<i32>,
+    /// Confirm the cluster's authorization mode; required to reach level 16 in observe mode, or with only an OIDC issuer
+    #[arg(long, value_name = "MODE")]
+    pub auth_mode: Option<AuthMode>,
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub yes: bool,

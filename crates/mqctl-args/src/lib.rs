@@ -8,6 +8,7 @@
 pub use mq_notation::units;
 
 pub mod access;
+pub mod auth_mode;
 pub mod backup;
 pub mod bench;
 pub mod cluster;

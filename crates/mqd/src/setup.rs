@@ -34,24 +34,20 @@ pub(crate) fn mark_new_directory(config: &Config) -> anyhow::Result<()> {
 /// # Errors
 /// A step that the broker must not serve without has failed, or the cluster is more open than the configuration allows.
 pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -> anyhow::Result<()> {
-    let session = broker.with_session(Session::local("configuration"));
+    let session = broker.with_session(Session::configuration());
 
-    // A new broker may also join a cluster that is in use, whose clients must not be cut off by surprise.
+    // A new broker may also join a cluster that is in use.
     let image = session.image();
     let is_unused = image.next_quorum <= QuorumId::FIRST_PARTITION.0 && image.coordinators_topic.is_none();
     let is_founding = is_unused && Marker::FirstStart.holds(&config.broker.data_dir);
 
-    first_user::create(&session, config, is_founding).await?;
+    first_user::create(&session, config).await?;
     state_file::apply(broker, &session, config, declared, is_founding).await?;
     if !declaration::is_state_from_backup(&session, config, is_founding) {
         variables::apply(&session, config, declared).await?;
     }
     protection::check(&session, config, declared).await?;
-    Marker::FirstStart.remove(&config.broker.data_dir).context("could not complete the first start")?;
-    if let Some(warning) = broker.authority().unchecked_passwords() {
-        tracing::warn!("{warning}");
-    }
-    Ok(())
+    Marker::FirstStart.remove(&config.broker.data_dir).context("could not complete the first start")
 }
 
 fn may_pass(error: &Error) -> bool {

@@ -26,7 +26,7 @@ type Mode int32
 
 const (
 	Mode_MODE_UNSPECIFIED Mode = 0
-	Mode_MODE_OPEN        Mode = 1 // everybody may do everything, except to manage access
+	Mode_MODE_OPEN        Mode = 1 // everybody may do everything, except to manage access or to use a user's wrong password
 	Mode_MODE_OBSERVE     Mode = 2 // the same, and the audit log says who would be refused
 	Mode_MODE_ENFORCE     Mode = 3 // a call needs a login, and a rule that allows it
 )
@@ -1070,6 +1070,7 @@ type CreateUserRequest struct {
 	Password      *string  `protobuf:"bytes,2,opt,name=password,proto3,oneof" json:"password,omitempty"`
 	Roles         []string `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`
 	ValidateOnly  bool     `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	AuthMode      Mode     `protobuf:"varint,5,opt,name=auth_mode,json=authMode,proto3,enum=mq.v1.Mode" json:"auth_mode,omitempty"` // only for the first user: the cluster's mode from then on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1130,6 +1131,13 @@ func (x *CreateUserRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *CreateUserRequest) GetAuthMode() Mode {
+	if x != nil {
+		return x.AuthMode
+	}
+	return Mode_MODE_UNSPECIFIED
 }
 
 type CreateUserResponse struct {
@@ -2505,12 +2513,13 @@ const file_mq_v1_access_service_proto_rawDesc = "" +
 	"\x0eSetModeRequest\x12\x1f\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\v.mq.v1.ModeR\x04mode\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\x11\n" +
-	"\x0fSetModeResponse\"\x90\x01\n" +
+	"\x0fSetModeResponse\"\xba\x01\n" +
 	"\x11CreateUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\bpassword\x18\x02 \x01(\tH\x00R\bpassword\x88\x01\x01\x12\x14\n" +
 	"\x05roles\x18\x03 \x03(\tR\x05roles\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnlyB\v\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12(\n" +
+	"\tauth_mode\x18\x05 \x01(\x0e2\v.mq.v1.ModeR\bauthModeB\v\n" +
 	"\t_password\"\x14\n" +
 	"\x12CreateUserResponse\"\xe6\x01\n" +
 	"\x10AlterUserRequest\x12\x12\n" +
@@ -2717,55 +2726,56 @@ var file_mq_v1_access_service_proto_depIdxs = []int32{
 	3,  // 11: mq.v1.ExplainAccessRequest.resource:type_name -> mq.v1.Resource
 	4,  // 12: mq.v1.ExplainAccessResponse.rule:type_name -> mq.v1.Rule
 	0,  // 13: mq.v1.SetModeRequest.mode:type_name -> mq.v1.Mode
-	4,  // 14: mq.v1.AddRulesRequest.rules:type_name -> mq.v1.Rule
-	4,  // 15: mq.v1.RemoveRulesRequest.rules:type_name -> mq.v1.Rule
-	32, // 16: mq.v1.ImportKafkaAclsRequest.acls:type_name -> mq.v1.KafkaAcl
-	35, // 17: mq.v1.ImportKafkaAclsResponse.skipped:type_name -> mq.v1.SkippedKafkaAcl
-	32, // 18: mq.v1.ImportKafkaAclsResponse.unmatched:type_name -> mq.v1.KafkaAcl
-	32, // 19: mq.v1.SkippedKafkaAcl.acl:type_name -> mq.v1.KafkaAcl
-	5,  // 20: mq.v1.SetQuotaRequest.quota:type_name -> mq.v1.Quota
-	45, // 21: mq.v1.AccessKey.created_at:type_name -> google.protobuf.Timestamp
-	38, // 22: mq.v1.CreateAccessKeyResponse.key:type_name -> mq.v1.AccessKey
-	38, // 23: mq.v1.ListAccessKeysResponse.keys:type_name -> mq.v1.AccessKey
-	8,  // 24: mq.v1.AccessService.DescribeSession:input_type -> mq.v1.DescribeSessionRequest
-	10, // 25: mq.v1.AccessService.CreateTicket:input_type -> mq.v1.CreateTicketRequest
-	12, // 26: mq.v1.AccessService.DescribeAccess:input_type -> mq.v1.DescribeAccessRequest
-	14, // 27: mq.v1.AccessService.ExplainAccess:input_type -> mq.v1.ExplainAccessRequest
-	16, // 28: mq.v1.AccessService.SetMode:input_type -> mq.v1.SetModeRequest
-	18, // 29: mq.v1.AccessService.CreateUser:input_type -> mq.v1.CreateUserRequest
-	20, // 30: mq.v1.AccessService.AlterUser:input_type -> mq.v1.AlterUserRequest
-	22, // 31: mq.v1.AccessService.DeleteUser:input_type -> mq.v1.DeleteUserRequest
-	24, // 32: mq.v1.AccessService.CreateRole:input_type -> mq.v1.CreateRoleRequest
-	26, // 33: mq.v1.AccessService.DeleteRole:input_type -> mq.v1.DeleteRoleRequest
-	28, // 34: mq.v1.AccessService.AddRules:input_type -> mq.v1.AddRulesRequest
-	30, // 35: mq.v1.AccessService.RemoveRules:input_type -> mq.v1.RemoveRulesRequest
-	33, // 36: mq.v1.AccessService.ImportKafkaAcls:input_type -> mq.v1.ImportKafkaAclsRequest
-	36, // 37: mq.v1.AccessService.SetQuota:input_type -> mq.v1.SetQuotaRequest
-	39, // 38: mq.v1.AccessService.CreateAccessKey:input_type -> mq.v1.CreateAccessKeyRequest
-	41, // 39: mq.v1.AccessService.ListAccessKeys:input_type -> mq.v1.ListAccessKeysRequest
-	43, // 40: mq.v1.AccessService.DeleteAccessKey:input_type -> mq.v1.DeleteAccessKeyRequest
-	9,  // 41: mq.v1.AccessService.DescribeSession:output_type -> mq.v1.DescribeSessionResponse
-	11, // 42: mq.v1.AccessService.CreateTicket:output_type -> mq.v1.CreateTicketResponse
-	13, // 43: mq.v1.AccessService.DescribeAccess:output_type -> mq.v1.DescribeAccessResponse
-	15, // 44: mq.v1.AccessService.ExplainAccess:output_type -> mq.v1.ExplainAccessResponse
-	17, // 45: mq.v1.AccessService.SetMode:output_type -> mq.v1.SetModeResponse
-	19, // 46: mq.v1.AccessService.CreateUser:output_type -> mq.v1.CreateUserResponse
-	21, // 47: mq.v1.AccessService.AlterUser:output_type -> mq.v1.AlterUserResponse
-	23, // 48: mq.v1.AccessService.DeleteUser:output_type -> mq.v1.DeleteUserResponse
-	25, // 49: mq.v1.AccessService.CreateRole:output_type -> mq.v1.CreateRoleResponse
-	27, // 50: mq.v1.AccessService.DeleteRole:output_type -> mq.v1.DeleteRoleResponse
-	29, // 51: mq.v1.AccessService.AddRules:output_type -> mq.v1.AddRulesResponse
-	31, // 52: mq.v1.AccessService.RemoveRules:output_type -> mq.v1.RemoveRulesResponse
-	34, // 53: mq.v1.AccessService.ImportKafkaAcls:output_type -> mq.v1.ImportKafkaAclsResponse
-	37, // 54: mq.v1.AccessService.SetQuota:output_type -> mq.v1.SetQuotaResponse
-	40, // 55: mq.v1.AccessService.CreateAccessKey:output_type -> mq.v1.CreateAccessKeyResponse
-	42, // 56: mq.v1.AccessService.ListAccessKeys:output_type -> mq.v1.ListAccessKeysResponse
-	44, // 57: mq.v1.AccessService.DeleteAccessKey:output_type -> mq.v1.DeleteAccessKeyResponse
-	41, // [41:58] is the sub-list for method output_type
-	24, // [24:41] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	0,  // 14: mq.v1.CreateUserRequest.auth_mode:type_name -> mq.v1.Mode
+	4,  // 15: mq.v1.AddRulesRequest.rules:type_name -> mq.v1.Rule
+	4,  // 16: mq.v1.RemoveRulesRequest.rules:type_name -> mq.v1.Rule
+	32, // 17: mq.v1.ImportKafkaAclsRequest.acls:type_name -> mq.v1.KafkaAcl
+	35, // 18: mq.v1.ImportKafkaAclsResponse.skipped:type_name -> mq.v1.SkippedKafkaAcl
+	32, // 19: mq.v1.ImportKafkaAclsResponse.unmatched:type_name -> mq.v1.KafkaAcl
+	32, // 20: mq.v1.SkippedKafkaAcl.acl:type_name -> mq.v1.KafkaAcl
+	5,  // 21: mq.v1.SetQuotaRequest.quota:type_name -> mq.v1.Quota
+	45, // 22: mq.v1.AccessKey.created_at:type_name -> google.protobuf.Timestamp
+	38, // 23: mq.v1.CreateAccessKeyResponse.key:type_name -> mq.v1.AccessKey
+	38, // 24: mq.v1.ListAccessKeysResponse.keys:type_name -> mq.v1.AccessKey
+	8,  // 25: mq.v1.AccessService.DescribeSession:input_type -> mq.v1.DescribeSessionRequest
+	10, // 26: mq.v1.AccessService.CreateTicket:input_type -> mq.v1.CreateTicketRequest
+	12, // 27: mq.v1.AccessService.DescribeAccess:input_type -> mq.v1.DescribeAccessRequest
+	14, // 28: mq.v1.AccessService.ExplainAccess:input_type -> mq.v1.ExplainAccessRequest
+	16, // 29: mq.v1.AccessService.SetMode:input_type -> mq.v1.SetModeRequest
+	18, // 30: mq.v1.AccessService.CreateUser:input_type -> mq.v1.CreateUserRequest
+	20, // 31: mq.v1.AccessService.AlterUser:input_type -> mq.v1.AlterUserRequest
+	22, // 32: mq.v1.AccessService.DeleteUser:input_type -> mq.v1.DeleteUserRequest
+	24, // 33: mq.v1.AccessService.CreateRole:input_type -> mq.v1.CreateRoleRequest
+	26, // 34: mq.v1.AccessService.DeleteRole:input_type -> mq.v1.DeleteRoleRequest
+	28, // 35: mq.v1.AccessService.AddRules:input_type -> mq.v1.AddRulesRequest
+	30, // 36: mq.v1.AccessService.RemoveRules:input_type -> mq.v1.RemoveRulesRequest
+	33, // 37: mq.v1.AccessService.ImportKafkaAcls:input_type -> mq.v1.ImportKafkaAclsRequest
+	36, // 38: mq.v1.AccessService.SetQuota:input_type -> mq.v1.SetQuotaRequest
+	39, // 39: mq.v1.AccessService.CreateAccessKey:input_type -> mq.v1.CreateAccessKeyRequest
+	41, // 40: mq.v1.AccessService.ListAccessKeys:input_type -> mq.v1.ListAccessKeysRequest
+	43, // 41: mq.v1.AccessService.DeleteAccessKey:input_type -> mq.v1.DeleteAccessKeyRequest
+	9,  // 42: mq.v1.AccessService.DescribeSession:output_type -> mq.v1.DescribeSessionResponse
+	11, // 43: mq.v1.AccessService.CreateTicket:output_type -> mq.v1.CreateTicketResponse
+	13, // 44: mq.v1.AccessService.DescribeAccess:output_type -> mq.v1.DescribeAccessResponse
+	15, // 45: mq.v1.AccessService.ExplainAccess:output_type -> mq.v1.ExplainAccessResponse
+	17, // 46: mq.v1.AccessService.SetMode:output_type -> mq.v1.SetModeResponse
+	19, // 47: mq.v1.AccessService.CreateUser:output_type -> mq.v1.CreateUserResponse
+	21, // 48: mq.v1.AccessService.AlterUser:output_type -> mq.v1.AlterUserResponse
+	23, // 49: mq.v1.AccessService.DeleteUser:output_type -> mq.v1.DeleteUserResponse
+	25, // 50: mq.v1.AccessService.CreateRole:output_type -> mq.v1.CreateRoleResponse
+	27, // 51: mq.v1.AccessService.DeleteRole:output_type -> mq.v1.DeleteRoleResponse
+	29, // 52: mq.v1.AccessService.AddRules:output_type -> mq.v1.AddRulesResponse
+	31, // 53: mq.v1.AccessService.RemoveRules:output_type -> mq.v1.RemoveRulesResponse
+	34, // 54: mq.v1.AccessService.ImportKafkaAcls:output_type -> mq.v1.ImportKafkaAclsResponse
+	37, // 55: mq.v1.AccessService.SetQuota:output_type -> mq.v1.SetQuotaResponse
+	40, // 56: mq.v1.AccessService.CreateAccessKey:output_type -> mq.v1.CreateAccessKeyResponse
+	42, // 57: mq.v1.AccessService.ListAccessKeys:output_type -> mq.v1.ListAccessKeysResponse
+	44, // 58: mq.v1.AccessService.DeleteAccessKey:output_type -> mq.v1.DeleteAccessKeyResponse
+	42, // [42:59] is the sub-list for method output_type
+	25, // [25:42] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_access_service_proto_init() }

@@ -77,7 +77,8 @@ type AccessServiceClient interface {
 	// For: operators.
 	// Needs: an administrator.
 	SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error)
-	// The first user must be an administrator, and puts the cluster into MODE_OBSERVE.
+	// The first user must be an administrator, and puts the cluster into MODE_ENFORCE. If anonymous clients are connected,
+	// the call fails unless it has an auth_mode.
 	// For: operators.
 	// Needs: an administrator.
 	CreateUser(ctx context.Context, in *CreateUserRequest, opts ...grpc.CallOption) (*CreateUserResponse, error)
@@ -343,7 +344,8 @@ type AccessServiceServer interface {
 	// For: operators.
 	// Needs: an administrator.
 	SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error)
-	// The first user must be an administrator, and puts the cluster into MODE_OBSERVE.
+	// The first user must be an administrator, and puts the cluster into MODE_ENFORCE. If anonymous clients are connected,
+	// the call fails unless it has an auth_mode.
 	// For: operators.
 	// Needs: an administrator.
 	CreateUser(context.Context, *CreateUserRequest) (*CreateUserResponse, error)

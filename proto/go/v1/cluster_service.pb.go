@@ -2010,9 +2010,12 @@ func (x *RebalanceResponse) GetMoves() []*PartitionMove {
 }
 
 type RaiseLevelRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         int32                  `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"` // 0: the newest level that all brokers support
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Level        int32                  `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"` // 0: the newest level that all brokers support
+	ValidateOnly bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Confirms the mode that the cluster will have at level 16. Required to reach that level in MODE_OBSERVE, or with an
+	// OpenID Connect provider and no users, which then means MODE_ENFORCE.
+	AuthMode      Mode `protobuf:"varint,3,opt,name=auth_mode,json=authMode,proto3,enum=mq.v1.Mode" json:"auth_mode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2059,6 +2062,13 @@ func (x *RaiseLevelRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *RaiseLevelRequest) GetAuthMode() Mode {
+	if x != nil {
+		return x.AuthMode
+	}
+	return Mode_MODE_UNSPECIFIED
 }
 
 type RaiseLevelResponse struct {
@@ -2919,7 +2929,7 @@ var File_mq_v1_cluster_service_proto protoreflect.FileDescriptor
 
 const file_mq_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmq/v1/cluster_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19mq/v1/admin_service.proto\x1a\x12mq/v1/record.proto\"\x83\x03\n" +
+	"\x1bmq/v1/cluster_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amq/v1/access_service.proto\x1a\x19mq/v1/admin_service.proto\x1a\x12mq/v1/record.proto\"\x83\x03\n" +
 	"\x06Broker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12#\n" +
 	"\rgrpc_endpoint\x18\x02 \x01(\tR\fgrpcEndpoint\x12%\n" +
@@ -3049,10 +3059,11 @@ const file_mq_v1_cluster_service_proto_rawDesc = "" +
 	"\x10RebalanceRequest\x12#\n" +
 	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\"?\n" +
 	"\x11RebalanceResponse\x12*\n" +
-	"\x05moves\x18\x01 \x03(\v2\x14.mq.v1.PartitionMoveR\x05moves\"N\n" +
+	"\x05moves\x18\x01 \x03(\v2\x14.mq.v1.PartitionMoveR\x05moves\"x\n" +
 	"\x11RaiseLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\x05R\x05level\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"*\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12(\n" +
+	"\tauth_mode\x18\x03 \x01(\x0e2\v.mq.v1.ModeR\bauthMode\"*\n" +
 	"\x12RaiseLevelResponse\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\x05R\x05level\"G\n" +
 	"\x10UnansweredBroker\x12\x1b\n" +
@@ -3229,6 +3240,7 @@ var file_mq_v1_cluster_service_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),    // 48: google.protobuf.Timestamp
 	(*TopicPartition)(nil),           // 49: mq.v1.TopicPartition
 	(*Partition)(nil),                // 50: mq.v1.Partition
+	(Mode)(0),                        // 51: mq.v1.Mode
 }
 var file_mq_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: mq.v1.Broker.state:type_name -> mq.v1.BrokerState
@@ -3255,53 +3267,54 @@ var file_mq_v1_cluster_service_proto_depIdxs = []int32{
 	17, // 21: mq.v1.DrainBrokerResponse.moves:type_name -> mq.v1.PartitionMove
 	17, // 22: mq.v1.RemoveBrokerResponse.moves:type_name -> mq.v1.PartitionMove
 	17, // 23: mq.v1.RebalanceResponse.moves:type_name -> mq.v1.PartitionMove
-	38, // 24: mq.v1.DescribeDisksResponse.disks:type_name -> mq.v1.BrokerDisk
-	35, // 25: mq.v1.DescribeDisksResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	39, // 26: mq.v1.BrokerDisk.topics:type_name -> mq.v1.TopicDiskUse
-	40, // 27: mq.v1.BrokerDisk.partitions:type_name -> mq.v1.PartitionDiskUse
-	42, // 28: mq.v1.ListConnectionsRequest.filter:type_name -> mq.v1.ConnectionFilter
-	41, // 29: mq.v1.ListConnectionsResponse.connections:type_name -> mq.v1.ClientConnection
-	35, // 30: mq.v1.ListConnectionsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	42, // 31: mq.v1.CloseConnectionsRequest.filter:type_name -> mq.v1.ConnectionFilter
-	41, // 32: mq.v1.CloseConnectionsResponse.connections:type_name -> mq.v1.ClientConnection
-	35, // 33: mq.v1.CloseConnectionsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	4,  // 34: mq.v1.ClusterService.DescribeCluster:input_type -> mq.v1.DescribeClusterRequest
-	6,  // 35: mq.v1.ClusterService.CheckHealth:input_type -> mq.v1.CheckHealthRequest
-	9,  // 36: mq.v1.ClusterService.Explain:input_type -> mq.v1.ExplainRequest
-	11, // 37: mq.v1.ClusterService.CheckStop:input_type -> mq.v1.CheckStopRequest
-	14, // 38: mq.v1.ClusterService.ListPartitions:input_type -> mq.v1.ListPartitionsRequest
-	18, // 39: mq.v1.ClusterService.MovePartition:input_type -> mq.v1.MovePartitionRequest
-	20, // 40: mq.v1.ClusterService.TransferLeader:input_type -> mq.v1.TransferLeaderRequest
-	22, // 41: mq.v1.ClusterService.RecoverPartition:input_type -> mq.v1.RecoverPartitionRequest
-	25, // 42: mq.v1.ClusterService.DrainBroker:input_type -> mq.v1.DrainBrokerRequest
-	27, // 43: mq.v1.ClusterService.UndrainBroker:input_type -> mq.v1.UndrainBrokerRequest
-	29, // 44: mq.v1.ClusterService.RemoveBroker:input_type -> mq.v1.RemoveBrokerRequest
-	31, // 45: mq.v1.ClusterService.Rebalance:input_type -> mq.v1.RebalanceRequest
-	33, // 46: mq.v1.ClusterService.RaiseLevel:input_type -> mq.v1.RaiseLevelRequest
-	36, // 47: mq.v1.ClusterService.DescribeDisks:input_type -> mq.v1.DescribeDisksRequest
-	43, // 48: mq.v1.ClusterService.ListConnections:input_type -> mq.v1.ListConnectionsRequest
-	45, // 49: mq.v1.ClusterService.CloseConnections:input_type -> mq.v1.CloseConnectionsRequest
-	5,  // 50: mq.v1.ClusterService.DescribeCluster:output_type -> mq.v1.DescribeClusterResponse
-	7,  // 51: mq.v1.ClusterService.CheckHealth:output_type -> mq.v1.CheckHealthResponse
-	10, // 52: mq.v1.ClusterService.Explain:output_type -> mq.v1.ExplainResponse
-	12, // 53: mq.v1.ClusterService.CheckStop:output_type -> mq.v1.CheckStopResponse
-	15, // 54: mq.v1.ClusterService.ListPartitions:output_type -> mq.v1.ListPartitionsResponse
-	19, // 55: mq.v1.ClusterService.MovePartition:output_type -> mq.v1.MovePartitionResponse
-	21, // 56: mq.v1.ClusterService.TransferLeader:output_type -> mq.v1.TransferLeaderResponse
-	23, // 57: mq.v1.ClusterService.RecoverPartition:output_type -> mq.v1.RecoverPartitionResponse
-	26, // 58: mq.v1.ClusterService.DrainBroker:output_type -> mq.v1.DrainBrokerResponse
-	28, // 59: mq.v1.ClusterService.UndrainBroker:output_type -> mq.v1.UndrainBrokerResponse
-	30, // 60: mq.v1.ClusterService.RemoveBroker:output_type -> mq.v1.RemoveBrokerResponse
-	32, // 61: mq.v1.ClusterService.Rebalance:output_type -> mq.v1.RebalanceResponse
-	34, // 62: mq.v1.ClusterService.RaiseLevel:output_type -> mq.v1.RaiseLevelResponse
-	37, // 63: mq.v1.ClusterService.DescribeDisks:output_type -> mq.v1.DescribeDisksResponse
-	44, // 64: mq.v1.ClusterService.ListConnections:output_type -> mq.v1.ListConnectionsResponse
-	46, // 65: mq.v1.ClusterService.CloseConnections:output_type -> mq.v1.CloseConnectionsResponse
-	50, // [50:66] is the sub-list for method output_type
-	34, // [34:50] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	51, // 24: mq.v1.RaiseLevelRequest.auth_mode:type_name -> mq.v1.Mode
+	38, // 25: mq.v1.DescribeDisksResponse.disks:type_name -> mq.v1.BrokerDisk
+	35, // 26: mq.v1.DescribeDisksResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	39, // 27: mq.v1.BrokerDisk.topics:type_name -> mq.v1.TopicDiskUse
+	40, // 28: mq.v1.BrokerDisk.partitions:type_name -> mq.v1.PartitionDiskUse
+	42, // 29: mq.v1.ListConnectionsRequest.filter:type_name -> mq.v1.ConnectionFilter
+	41, // 30: mq.v1.ListConnectionsResponse.connections:type_name -> mq.v1.ClientConnection
+	35, // 31: mq.v1.ListConnectionsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	42, // 32: mq.v1.CloseConnectionsRequest.filter:type_name -> mq.v1.ConnectionFilter
+	41, // 33: mq.v1.CloseConnectionsResponse.connections:type_name -> mq.v1.ClientConnection
+	35, // 34: mq.v1.CloseConnectionsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	4,  // 35: mq.v1.ClusterService.DescribeCluster:input_type -> mq.v1.DescribeClusterRequest
+	6,  // 36: mq.v1.ClusterService.CheckHealth:input_type -> mq.v1.CheckHealthRequest
+	9,  // 37: mq.v1.ClusterService.Explain:input_type -> mq.v1.ExplainRequest
+	11, // 38: mq.v1.ClusterService.CheckStop:input_type -> mq.v1.CheckStopRequest
+	14, // 39: mq.v1.ClusterService.ListPartitions:input_type -> mq.v1.ListPartitionsRequest
+	18, // 40: mq.v1.ClusterService.MovePartition:input_type -> mq.v1.MovePartitionRequest
+	20, // 41: mq.v1.ClusterService.TransferLeader:input_type -> mq.v1.TransferLeaderRequest
+	22, // 42: mq.v1.ClusterService.RecoverPartition:input_type -> mq.v1.RecoverPartitionRequest
+	25, // 43: mq.v1.ClusterService.DrainBroker:input_type -> mq.v1.DrainBrokerRequest
+	27, // 44: mq.v1.ClusterService.UndrainBroker:input_type -> mq.v1.UndrainBrokerRequest
+	29, // 45: mq.v1.ClusterService.RemoveBroker:input_type -> mq.v1.RemoveBrokerRequest
+	31, // 46: mq.v1.ClusterService.Rebalance:input_type -> mq.v1.RebalanceRequest
+	33, // 47: mq.v1.ClusterService.RaiseLevel:input_type -> mq.v1.RaiseLevelRequest
+	36, // 48: mq.v1.ClusterService.DescribeDisks:input_type -> mq.v1.DescribeDisksRequest
+	43, // 49: mq.v1.ClusterService.ListConnections:input_type -> mq.v1.ListConnectionsRequest
+	45, // 50: mq.v1.ClusterService.CloseConnections:input_type -> mq.v1.CloseConnectionsRequest
+	5,  // 51: mq.v1.ClusterService.DescribeCluster:output_type -> mq.v1.DescribeClusterResponse
+	7,  // 52: mq.v1.ClusterService.CheckHealth:output_type -> mq.v1.CheckHealthResponse
+	10, // 53: mq.v1.ClusterService.Explain:output_type -> mq.v1.ExplainResponse
+	12, // 54: mq.v1.ClusterService.CheckStop:output_type -> mq.v1.CheckStopResponse
+	15, // 55: mq.v1.ClusterService.ListPartitions:output_type -> mq.v1.ListPartitionsResponse
+	19, // 56: mq.v1.ClusterService.MovePartition:output_type -> mq.v1.MovePartitionResponse
+	21, // 57: mq.v1.ClusterService.TransferLeader:output_type -> mq.v1.TransferLeaderResponse
+	23, // 58: mq.v1.ClusterService.RecoverPartition:output_type -> mq.v1.RecoverPartitionResponse
+	26, // 59: mq.v1.ClusterService.DrainBroker:output_type -> mq.v1.DrainBrokerResponse
+	28, // 60: mq.v1.ClusterService.UndrainBroker:output_type -> mq.v1.UndrainBrokerResponse
+	30, // 61: mq.v1.ClusterService.RemoveBroker:output_type -> mq.v1.RemoveBrokerResponse
+	32, // 62: mq.v1.ClusterService.Rebalance:output_type -> mq.v1.RebalanceResponse
+	34, // 63: mq.v1.ClusterService.RaiseLevel:output_type -> mq.v1.RaiseLevelResponse
+	37, // 64: mq.v1.ClusterService.DescribeDisks:output_type -> mq.v1.DescribeDisksResponse
+	44, // 65: mq.v1.ClusterService.ListConnections:output_type -> mq.v1.ListConnectionsResponse
+	46, // 66: mq.v1.ClusterService.CloseConnections:output_type -> mq.v1.CloseConnectionsResponse
+	51, // [51:67] is the sub-list for method output_type
+	35, // [35:51] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_cluster_service_proto_init() }
@@ -3309,6 +3322,7 @@ func file_mq_v1_cluster_service_proto_init() {
 	if File_mq_v1_cluster_service_proto != nil {
 		return
 	}
+	file_mq_v1_access_service_proto_init()
 	file_mq_v1_admin_service_proto_init()
 	file_mq_v1_record_proto_init()
 	file_mq_v1_cluster_service_proto_msgTypes[6].OneofWrappers = []any{

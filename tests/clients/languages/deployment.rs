@@ -39,7 +39,6 @@ fn deploy(is_enforced: bool) {
         {
             admin(&format!("acl allow shop {rule}"));
         }
-        admin("auth enforce");
         command.env("MQ_USER", "shop").env("MQ_PASSWORD", password.trim());
     }
 

@@ -129,7 +129,6 @@ fn enforce_rules(mqd: &Mqd, dir: &Path) {
     fs::write(&secret, SECRET).expect("the directory is writable");
     run(&format!("user create app --role admin --new-password-file {}", secret.display()));
     run(&format!("key create app --id app --secret-file {}", secret.display()));
-    run("auth enforce");
 }
 
 /// Runs all programs side by side, against a broker that has no certificates and enforces rules.

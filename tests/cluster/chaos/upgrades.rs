@@ -199,7 +199,7 @@ fn change_to(run: &mut Run, mqd: &Path) {
 
 /// Level 0 is the newest that all brokers support.
 fn raise(run: &Run, level: i32) -> Result<i32, ClientError> {
-    run.runtime.block_on(run.client.raise_level(v1::RaiseLevelRequest { level, validate_only: false }))
+    run.runtime.block_on(run.client.raise_level(v1::RaiseLevelRequest { level, ..Default::default() }))
 }
 
 /// Waits until each broker says that the cluster has this level, and that all brokers support `newest` at most.

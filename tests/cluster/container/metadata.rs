@@ -11,6 +11,7 @@ use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_tests::cluster::{Cluster, Port};
+use mq_tests::secured::{mqctl, stdout};
 use mq_tests::segments::replica_files;
 use std::collections::BTreeSet;
 use std::fs;
@@ -112,11 +113,10 @@ async fn cause_a_snapshot(cluster: &Cluster) {
 }
 
 pub(super) async fn all_metadata(cluster: &mut Cluster) {
-    cluster.kill_all();
     let password_file = cluster.scratch_path("admin.password");
     fs::write(&password_file, "a-long-password").expect("the password is written");
-    cluster.set("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password_file.to_string_lossy());
-    cluster.start_all();
+    let create = "user create admin --role admin --auth-mode observe --new-password-file";
+    stdout(&mqctl(&format!("{} {create} {}", cluster.local_option(0), password_file.display())));
     let stored_count = fill_queue(cluster, "first", &[], 8_000).await;
     let bindings_counts = bind_until_refused(cluster).await;
     check_routing(cluster, &bindings_counts).await;

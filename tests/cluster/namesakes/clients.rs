@@ -6,11 +6,13 @@ use crate::hostile::rocketmq::poll;
 use crate::read_conformance::classic_client;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_amqp_wire::{Method, Properties};
-use mq_kafka_wire::{sasl_authenticate, sasl_handshake};
+use mq_kafka_wire::{metadata, sasl_authenticate, sasl_handshake};
+use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_proto::v1::{self, offset_spec::Spec};
 use mq_rocketmq::wire;
+use mq_tests::process::free_address;
 use prost::Message;
 use ring::hmac;
 use serde_json::{Value, json};
@@ -24,13 +26,13 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 /// The password of every user, and the secret of its access key.
-pub(super) const PASSWORD: &str = "a password for all";
+pub(crate) const PASSWORD: &str = "a password for all";
 /// How long a consumer waits for records. Missing one makes a run less thorough, and never fails it.
 const POLL_WAIT: Duration = Duration::from_millis(30);
 
 /// A way to write and to read records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Api {
+pub(crate) enum Api {
     Grpc,
     Http,
     HttpQueue,
@@ -53,21 +55,49 @@ impl Api {
     }
 }
 
-pub(super) struct Ports {
-    pub(super) grpc: SocketAddr,
-    pub(super) kafka: SocketAddr,
-    pub(super) amqp: SocketAddr,
-    pub(super) rocketmq: SocketAddr,
-    pub(super) classic: SocketAddr,
+pub(crate) struct Ports {
+    pub(crate) grpc: SocketAddr,
+    pub(crate) kafka: SocketAddr,
+    pub(crate) amqp: SocketAddr,
+    pub(crate) rocketmq: SocketAddr,
+    pub(crate) classic: SocketAddr,
     /// By topic.
-    pub(super) zeromq: BTreeMap<String, SocketAddr>,
+    pub(crate) zeromq: BTreeMap<String, SocketAddr>,
+}
+
+impl Ports {
+    /// Free addresses, with a ZeroMQ port for each topic. `grpc` must be replaced with the broker's.
+    pub(crate) fn free(topics: &[String]) -> Ports {
+        let [grpc, kafka, amqp, rocketmq, classic] = std::array::from_fn(|_| free_address());
+        let zeromq = BTreeMap::from_iter(topics.iter().map(|topic| (topic.clone(), free_address())));
+        Ports { grpc, kafka, amqp, rocketmq, classic, zeromq }
+    }
+
+    /// The variables of a small broker with these ports.
+    pub(crate) fn environment(&self) -> Vec<(&'static str, String)> {
+        let listeners =
+            Vec::from_iter(self.zeromq.iter().map(|(topic, address)| format!("{address}={topic}")));
+        vec![
+            ("MQ__BROKER__SHARDS", "1".to_owned()),
+            ("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB".to_owned()),
+            ("MQ__LOG__SYNCFS", "false".to_owned()),
+            ("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", "true".to_owned()), // for SASL/PLAIN
+            ("MQ__KAFKA__LISTEN", self.kafka.to_string()),
+            ("MQ__AMQP__LISTEN", self.amqp.to_string()),
+            ("MQ__ROCKETMQ__LISTEN", self.rocketmq.to_string()),
+            ("MQ__ROCKETMQ_REMOTING__LISTEN", self.classic.to_string()),
+            ("MQ__ZEROMQ__LISTEN", listeners.join(",")),
+        ]
+    }
 }
 
 /// One user's clients. Each request has its own connection.
 #[derive(Clone, Copy)]
-pub(super) struct Clients<'a> {
-    pub(super) ports: &'a Ports,
-    pub(super) user: User,
+pub(crate) struct Clients<'a> {
+    pub(crate) ports: &'a Ports,
+    /// Empty: the client is anonymous.
+    pub(crate) user: User,
+    pub(crate) password: &'static str,
 }
 
 /// A virtual host as a segment of a path.
@@ -188,6 +218,42 @@ impl Clients<'_> {
         received
     }
 
+    /// Whether a request gets past the login, whatever becomes of it then.
+    pub(crate) async fn is_admitted(self, api: Api, topic: &str) -> bool {
+        match api {
+            Api::Grpc => {
+                let request = self.request(v1::DescribeSessionRequest {});
+                AccessServiceClient::new(channel(self.ports.grpc)).describe_session(request).await.is_ok()
+            }
+            Api::Http | Api::HttpQueue => {
+                self.http("GET /openapi.json", "").await.starts_with("HTTP/1.0 200")
+            }
+            Api::Management => self.http("GET /api/whoami", "").await.starts_with("HTTP/1.0 200"),
+            Api::Kafka => self.kafka().await.try_call_in(12, &metadata::Request::default()).await.is_some(),
+            Api::Amqp => self.amqp("/").await.is_some(),
+            Api::RocketMq => {
+                let request = wire::QueryRouteRequest::default();
+                let encoded = self.rocketmq::<wire::QueryRouteResponse>("QueryRoute", request).await;
+                let response = wire::QueryRouteResponse::decode(&encoded[..]).expect("it is well formed");
+                response.status.expect("it has a status").code() != wire::Code::Unauthorized
+            }
+            Api::RocketMqClassic => {
+                let mut client = self.classic(topic).await;
+                client.call(client.producer_heartbeat("probe")).await.code == 0
+            }
+            Api::ZeroMq => {
+                let mut socket = self.zeromq(topic, "PUSH", &[]).await;
+                let mut received = Vec::new();
+                while let Ok(1..) = socket.read_buf(&mut received).await {
+                    if received.windows(5).any(|word| word == b"READY") {
+                        return true;
+                    }
+                }
+                false
+            }
+        }
+    }
+
     /// A request to RabbitMQ's management API.
     pub(super) async fn manage(self, line: &str, body: &Value) -> String {
         self.http(&line.replacen(' ', " /api/", 1), &body.to_string()).await
@@ -211,8 +277,10 @@ impl Clients<'_> {
 
     pub(super) async fn kafka(self) -> kafka_client::Client {
         let mut client = kafka_client::Client::connect(self.ports.kafka).await;
-        client.call(&sasl_handshake::Request { mechanism: "PLAIN".to_owned() }).await;
-        client.call(&sasl_authenticate::Request { auth_bytes: self.sasl_plain().into() }).await;
+        if !self.user.is_empty() {
+            client.call(&sasl_handshake::Request { mechanism: "PLAIN".to_owned() }).await;
+            client.call(&sasl_authenticate::Request { auth_bytes: self.sasl_plain().into() }).await;
+        }
         client
     }
 
@@ -242,7 +310,7 @@ impl Clients<'_> {
         message: impl Message + 'static,
     ) -> Vec<u8> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, PASSWORD.as_bytes());
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, self.password.as_bytes());
         let mut authorization =
             format!("MQv2-HMAC-SHA1 Credential={}, SignedHeaders=x-mq-date-time, Signature=", self.user);
         for byte in hmac::sign(&key, date.as_bytes()).as_ref() {
@@ -269,18 +337,22 @@ impl Clients<'_> {
     async fn classic(self, topic: &str) -> classic_client::Client {
         let mut client = classic_client::Client::connect(self.ports.classic, self.user).await;
         topic.clone_into(&mut client.topic);
-        client.key = Some((self.user, PASSWORD));
+        client.key = (!self.user.is_empty()).then_some((self.user, self.password));
         client
     }
 
     /// Sends the handshake of ZMTP 3.0, in which a worker need not answer PINGs, and then `frames`.
     async fn zeromq(self, topic: &str, kind: &str, frames: &[u8]) -> TcpStream {
         let counted = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
-        let hello = ["HELLO", self.user, PASSWORD].map(counted).concat();
-        let initiate = [counted("INITIATE"), counted("Socket-Type"), vec![0; 3], counted(kind)].concat();
-        let mut sent = b"\xff\0\0\0\0\0\0\0\x01\x7f\x03\0PLAIN".to_vec();
+        let hello = ["HELLO", self.user, self.password].map(counted).concat();
+        let with_kind = |name| [counted(name), counted("Socket-Type"), vec![0; 3], counted(kind)].concat();
+        let (mechanism, commands) = match self.user {
+            "" => ("NULL", vec![with_kind("READY")]),
+            _ => ("PLAIN", vec![hello, with_kind("INITIATE")]),
+        };
+        let mut sent = [b"\xff\0\0\0\0\0\0\0\x01\x7f\x03\0", mechanism.as_bytes()].concat();
         sent.resize(64, 0);
-        for command in [hello, initiate] {
+        for command in commands {
             sent.extend([4, command.len() as u8]);
             sent.extend(command);
         }
@@ -298,11 +370,14 @@ impl Clients<'_> {
     }
 
     fn authorization(self) -> String {
-        format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{PASSWORD}", self.user)))
+        match self.user {
+            "" => String::new(),
+            user => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{}", self.password))),
+        }
     }
 
     fn sasl_plain(self) -> String {
-        format!("\0{}\0{PASSWORD}", self.user)
+        format!("\0{}\0{}", self.user, self.password)
     }
 }
 

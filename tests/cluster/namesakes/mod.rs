@@ -3,7 +3,7 @@
 //! Each seed creates, imports and deletes topics and queues with colliding names in a random order, between random
 //! grants, writes and reads. In the end every user reads every name through every API. `MQ_SEEDS=0..500` runs more seeds.
 
-mod clients;
+pub(crate) mod clients;
 mod oracle;
 mod scene;
 

@@ -5,11 +5,10 @@ use super::oracle::{DEFAULT_EXCHANGE, Object, Oracle, Right, Scope, User};
 use crate::chaos::amqp_client::declare;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::create_acls::{self, AclCreation};
-use mq_tests::process::{Mqd, free_address, scratch};
+use mq_tests::process::{Mqd, scratch};
 use mq_tests::secured::{mqctl, stdout};
 use mq_wait::within;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 pub(super) const HOSTS: [&str; 2] = ["/", "shop"];
 
@@ -46,21 +45,11 @@ impl Scene {
     /// None of the objects exists yet.
     pub(super) async fn start(objects: &[Object]) -> Scene {
         let topics = Vec::from_iter(objects.iter().filter(|it| it.host.is_none()).map(|it| it.name.clone()));
-        let [kafka, amqp, rocketmq, classic] = std::array::from_fn(|_| free_address());
-        let zeromq = BTreeMap::from_iter(topics.iter().map(|topic| (topic.clone(), free_address())));
-        let listeners = Vec::from_iter(zeromq.iter().map(|(topic, address)| format!("{address}={topic}")));
-        let mqd = Mqd::fresh(&[
-            ("MQ__BROKER__SHARDS", "1"),
-            ("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB"),
-            ("MQ__LOG__SYNCFS", "false"),
-            ("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", "true"), // for SASL/PLAIN
-            ("MQ__KAFKA__LISTEN", &kafka.to_string()),
-            ("MQ__AMQP__LISTEN", &amqp.to_string()),
-            ("MQ__ROCKETMQ__LISTEN", &rocketmq.to_string()),
-            ("MQ__ROCKETMQ_REMOTING__LISTEN", &classic.to_string()),
-            ("MQ__ZEROMQ__LISTEN", &listeners.join(",")),
-        ]);
-        let ports = Ports { grpc: mqd.grpc, kafka, amqp, rocketmq, classic, zeromq };
+        let mut ports = Ports::free(&topics);
+        let environment = ports.environment();
+        let mqd =
+            Mqd::fresh(&Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str()))));
+        ports.grpc = mqd.grpc;
         let mut scene =
             Scene { oracle: Oracle::default(), history: Vec::new(), received_count: 0, ports, mqd };
         scene.oracle.objects = objects.to_vec();
@@ -81,7 +70,6 @@ impl Scene {
         let file = dir.path().join("password").display().to_string();
         std::fs::write(&file, PASSWORD).expect("the directory is writable");
         self.mqctl(&format!("user create {ADMIN} --role admin --new-password-file {file}"));
-        self.mqctl("auth enforce");
         self.mqctl("acl allow * read group:*");
         for user in [TOPIC_OWNER, KAFKA_USER, BRIDGE] {
             self.mqctl(&format!("user create {user} --new-password-file {file}"));
@@ -249,7 +237,7 @@ impl Scene {
     }
 
     fn clients(&self, user: User) -> Clients<'_> {
-        Clients { ports: &self.ports, user }
+        Clients { ports: &self.ports, user, password: PASSWORD }
     }
 
     fn mqctl(&self, line: &str) {

@@ -41,7 +41,6 @@ impl Scene {
             "topic create orders --partitions 3",
             "user create admin --role admin --generate-password",
             "user create billing --role reader,writer --no-password",
-            "auth enforce",
         ] {
             stdout(&local(&scene.cluster, 0, line));
         }

@@ -51,7 +51,7 @@ async fn a_cluster_under_load_is_secured_and_opened_again_without_cutting_off_it
     let program = Program::start(open().await, Arc::default()).await;
     program.goes_on().await;
 
-    stdout(&local(&cluster, 0, "user create admin --role admin --generate-password"));
+    stdout(&local(&cluster, 0, "user create admin --role admin --generate-password --auth-mode observe"));
     wait_for_audit(&mut cluster, &[r#""user":"anonymous""#, "would be refused"]);
     let certs = generate_certs(dir.path(), "certs", "--brokers mq1,mq2,mq3");
     roll(&mut cluster, &program, &certs, Some(true)).await;

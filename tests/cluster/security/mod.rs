@@ -6,6 +6,7 @@
 mod address_lists;
 mod certificates;
 mod commands;
+mod first_credential;
 mod maintenance;
 mod migration;
 mod mirror;

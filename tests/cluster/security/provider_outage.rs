@@ -31,11 +31,6 @@ fn local(mqd: &Mqd, line: &str) -> Output {
     mqctl(&format!("{} {line}", mqd.local_option()))
 }
 
-fn enforce(mqd: &Mqd) {
-    stdout(&local(mqd, "user create admin --role admin --generate-password"));
-    stdout(&local(mqd, "auth enforce"));
-}
-
 fn log_in(dir: &Path, mqd: &Mqd, token: &str) -> Output {
     let file = dir.join("token");
     fs::write(&file, token).unwrap();
@@ -53,7 +48,6 @@ fn cached_keys_survive_a_kill_and_a_withdrawn_key_does_not_return() {
     let (dir, old, new) = (scratch(), SigningKey::new("old"), SigningKey::new("new"));
     let provider = ProviderServer::start(&old);
     let mut mqd = start(dir.path(), &provider);
-    enforce(&mqd);
     provider.go_down();
     mqd.kill();
     let mut mqd = start(dir.path(), &provider);
@@ -74,17 +68,16 @@ fn an_enforcing_broker_without_keys_is_not_ready_until_the_provider_returns() {
     let (dir, key) = (scratch(), SigningKey::new("today"));
     let provider = ProviderServer::start(&key);
     provider.go_down();
-    let mut mqd = start(dir.path(), &provider);
-    enforce(&mqd);
+    let mut mqd = spawn(dir.path(), &provider);
+    mqd.wait_for_log("the broker is not ready");
     assert!(!mqd.is_ready());
     wait_for(NOT_SERVING, || grpc_health(&mqd));
 
     mqd.terminate();
     fs::write(mqd.data_dir().join(CACHE), "{").unwrap();
     let mut mqd = spawn(dir.path(), &provider);
-    mqd.wait_for_log("the broker is not ready");
-    assert_has(&mqd.log(), "oidc.cache: the file is corrupt");
-    assert_has(&mqd.admin_get("/readyz").1, "cannot authenticate clients");
+    mqd.wait_for_log("oidc.cache: the file is corrupt");
+    wait_for("cannot authenticate clients", || mqd.admin_get("/readyz").1);
     wait_for("unable to authenticate", || stderr(&local(&mqd, "healthcheck")));
 
     provider.publish(&key);

@@ -42,7 +42,6 @@ fn a_file_is_applied_once_in_whatever_form_it_was_saved() {
     assert_eq!(apply(&mqd, &forms[1], ""), planned.replace("would make", "made"));
     forms.iter().for_each(|form| assert_eq!(apply(&mqd, form, ""), MATCHES));
 
-    local(&mqd, "auth enforce");
     assert!(has_access(&mqd, "billing", PASSWORD) && !has_access(&mqd, "billing", "another password"));
 }
 

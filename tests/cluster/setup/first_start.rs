@@ -30,7 +30,6 @@ fn a_new_cluster_enforces_the_initial_password_even_if_its_first_start_has_faile
     write(directory.path(), "password", "short\r\n");
     let mqd = start(directory.path(), &environment);
     assert!(has_access(&mqd, "shop", "short") && !has_access(&mqd, "shop", PASSWORD));
-    assert!(!local(&mqd, "cluster health").contains("PASSWORDS_NOT_CHECKED"));
     drop(mqd);
 
     let mqd = start(directory.path(), &[(INITIAL_PASSWORD, PASSWORD)]);
@@ -38,19 +37,13 @@ fn a_new_cluster_enforces_the_initial_password_even_if_its_first_start_has_faile
 }
 
 #[test]
-fn an_existing_cluster_and_the_older_key_keep_their_mode_and_warn() {
-    let (existing, new) = (scratch(), scratch());
-    drop(start(existing.path(), &[]));
-    let file = write(new.path(), "password", PASSWORD).display().to_string();
-    for (directory, variable) in
-        [(existing, (INITIAL_PASSWORD, PASSWORD)), (new, ("MQ__SECURITY__ADMIN_PASSWORD_FILE", &file))]
-    {
-        let mqd = start(directory.path(), &[variable]);
-        assert!(has_access(&mqd, "admin", "a wrong password"));
-        mqd.wait_for_log("a client with a wrong password");
-        assert!(local(&mqd, "cluster health").contains("PASSWORDS_NOT_CHECKED"));
-        local(&mqd, "auth enforce");
-        assert!(!local(&mqd, "cluster health").contains("PASSWORDS_NOT_CHECKED"));
+fn users_that_cannot_be_created_stop_an_open_cluster_instead_of_leaving_it_open() {
+    let directory = scratch();
+    drop(start(directory.path(), &[]));
+    let definitions = r#"{"users": [{"name": "shop", "password": "shop", "tags": []}]}"#;
+    for (contents, reason) in [(STATE, "password_env"), (definitions, "no administrator")] {
+        let file = write(directory.path(), "state", contents);
+        fails_to_start(directory.path(), &[(STATE_FILE, file.to_str().unwrap())], reason);
     }
 }
 

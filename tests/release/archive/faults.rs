@@ -190,6 +190,7 @@ fn a_cluster_without_logins_does_not_give_away_the_backup_of_one_with_logins() {
         let said = String::from_utf8(mqctl(&format!("--brokers {grpc} {line} -o json")).stdout).unwrap();
         assert!(said.contains("UNAUTHENTICATED"), "{said}");
     };
+    brokers.ok("auth observe");
     assert_needs_login("backup create");
     brokers.ok("auth enforce");
     brokers.ok("backup create");

@@ -63,6 +63,8 @@ fn a_topic_of_ten_disks_is_read_while_leaders_are_killed_and_leaves_no_objects()
     };
     let mut brokers = super::brokers(dir.path(), 3);
     brokers.start_all();
+    // The clients below are anonymous.
+    brokers.ok("auth open");
     // The default of the local retention is far beyond these disks.
     brokers.ok("topic create long -p 1 -c remote.storage.enable=true");
     let producer_id = brokers.grpc(0).call(&v1::InitProducerRequest::default()).producer_id;
@@ -127,7 +129,7 @@ fn backups_on_the_own_disk_leave_room_for_producers() {
             compression: v1::Compression::None.into(),
             ..batch("t", 0, values(&[&value(offset)]))
         };
-        assert_eq!(brokers.grpc_as(0, None).outcome(&request), "OK");
+        assert_eq!(brokers.grpc(0).outcome(&request), "OK");
     }
     brokers.refused("backup create --dry-run", "do not fit");
     brokers.refused("backup enable", "do not fit");

@@ -111,15 +111,17 @@ async fn only_enforcing_refuses_but_access_is_always_for_administrators() {
     let mut fixture = Fixture::new().await;
     let sessions = [
         client("127.0.0.1"),
-        fixture.log_in_from("10.0.0.1", "admin", "wrong").await,
+        fixture.log_in_from("10.0.0.1", "unknown", "wrong").await,
         fixture.log_in("alice").await,
     ];
+    let impostor = fixture.log_in_from("10.0.0.1", "admin", "wrong").await;
     for mode in [Mode::Open, Mode::Observe, Mode::Enforce] {
         fixture.change(&Change::SetMode(mode.into()));
         for session in &sessions {
             assert_eq!(fixture.allows(session, "write topic:t"), mode != Mode::Enforce, "{mode} {session}");
             assert!(fixture.authority.authorize_administrator(session).is_err(), "{mode} {session}");
         }
+        assert!(!fixture.allows(&impostor, "write topic:t"), "{mode}");
         assert!(fixture.allows(&Session::local("socket"), "write topic:t"));
         fixture.authority.authorize_administrator(&Session::local("socket")).unwrap();
     }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::sync::watch;
@@ -15,6 +16,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The protocols of the ports for clients.
 pub const PROTOCOLS: [&str; 5] = ["grpc", "kafka", "amqp", "rocketmq", "zeromq"];
+/// How the names of the calls of health probes begin.
+const HEALTH_CHECKS: [&str; 4] =
+    ["/grpc.health.v1.Health/", "/mq.v1.ClusterService/CheckHealth", "/api/health", "/api/aliveness-test"];
 /// What is kept of the name that a client gives itself, in bytes.
 const CLIENT_NAME_BYTES_MAX: usize = 128;
 
@@ -63,6 +67,8 @@ struct Entry {
     opened_at: Instant,
     user: OnceLock<String>,
     client_name: OnceLock<String>,
+    /// Whether a call other than a health check was admitted.
+    is_used: AtomicBool,
     amqp: Mutex<Option<Box<response::AmqpState>>>,
     close: CancellationToken,
     close_reason: OnceLock<String>,
@@ -96,6 +102,7 @@ impl OpenConnections {
             opened_at: Instant::now(),
             user: OnceLock::new(),
             client_name: OnceLock::new(),
+            is_used: AtomicBool::new(false),
             amqp: Mutex::default(),
             close,
             close_reason: OnceLock::new(),
@@ -191,7 +198,10 @@ impl Entry {
 
     fn matches(&self, call: &call::Connections) -> bool {
         let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
-        !self.close.is_cancelled() && is(&call.protocol, self.protocol()) && is(&call.user, self.user())
+        !self.close.is_cancelled()
+            && is(&call.protocol, self.protocol())
+            && is(&call.user, self.user())
+            && (!call.only_used || self.is_used.load(Ordering::Relaxed))
     }
 
     fn describe(&self, number: u64, with_channels: bool) -> response::Connection {
@@ -217,6 +227,14 @@ impl ListedConnection {
     pub fn note_login(&self, session: &Session) {
         if let Some(user) = session.logged_in_user() {
             self.entry.user.get_or_init(|| user.to_owned());
+        }
+    }
+
+    /// Notes that the call of this name was admitted.
+    pub fn note_call(&self, call: &str) {
+        let is_used = &self.entry.is_used;
+        if !is_used.load(Ordering::Relaxed) && !HEALTH_CHECKS.iter().any(|prefix| call.starts_with(prefix)) {
+            is_used.store(true, Ordering::Relaxed);
         }
     }
 

@@ -1,8 +1,7 @@
 //! The health check of one broker: the problems of its node, and those of its limits and queues.
 
 use crate::broker::Parts;
-use mq_node::health::{Finding, Severity, broker_subject, leaderless, of_broker, of_replicas};
-use mq_types::FindingCode;
+use mq_node::health::{Finding, broker_subject, leaderless, of_broker, of_replicas};
 use std::collections::BTreeSet;
 
 /// After this many findings, a health check returns only the first of each further code and severity.
@@ -28,11 +27,6 @@ pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     all.extend(parts.refused_clients.findings(&subject, std::time::Instant::now(), mq_node::wall_ms()));
     all.extend(parts.slow_clients.finding(&subject));
     all.extend(parts.startup_finding.get().cloned());
-    all.extend(
-        parts.node.security.authority.unchecked_passwords().map(|message| {
-            Finding::new(Severity::Warning, FindingCode::PasswordsNotChecked, &subject, message)
-        }),
-    );
     all.extend(of_replicas(&parts.node, &image));
     all.extend(parts.queues.paused_dead_letter_findings(&image));
     all.extend(crate::queueing::findings::of_led_queues(&parts.node, &image));
@@ -56,6 +50,8 @@ fn limited(findings: Vec<Finding>) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mq_node::health::Severity;
+    use mq_types::FindingCode;
 
     #[test]
     fn many_findings_of_one_code_hide_no_other_code() {

@@ -26,7 +26,7 @@ pub struct AccessCalls<'a> {
 impl AccessCalls<'_> {
     /// The cluster's mode. [`mq_auth::Authority::mode`] is the one in force on this broker.
     pub fn cluster_mode(self) -> Mode {
-        self.client.node().images.current().access.mode()
+        self.client.authority().cluster_mode()
     }
 
     /// All users, roles, rules and quotas.
@@ -146,10 +146,12 @@ impl AccessCalls<'_> {
         Ok(import)
     }
 
-    /// Changes users, roles, rules or quotas. Returns when the change is in force on all brokers that keep up.
+    /// Changes users, roles, rules or quotas. Returns when the change is in force on all brokers that keep up. The
+    /// first user turns enforcement on, unless its `initial_mode` says otherwise.
     ///
     /// # Errors
-    /// The client is no administrator, the controller refused the change, or the outcome is unknown.
+    /// The client is no administrator, [`AccessCalls::check_first_user`] fails, the controller refused the change, or the
+    /// outcome is unknown.
     pub async fn change(self, mut change: Change, validate_only: bool) -> Result<(), Error> {
         let new_seed = || rand::random::<[u8; 32]>().to_vec();
         match &mut change {
@@ -164,6 +166,15 @@ impl AccessCalls<'_> {
             }
             _ => {}
         }
+
+        if let Some(first) = change.first_user_in(&self.client.image().access) {
+            return Box::pin(self.begin_with(first, change, validate_only)).await;
+        }
+        self.check_mode_can_be_chosen(&change)?;
+        self.request(change, validate_only).await
+    }
+
+    pub(super) async fn request(self, change: Change, validate_only: bool) -> Result<(), Error> {
         self.client.change_metadata(Request::ChangeAccess { change, validate_only }).await.map(drop)
     }
 }

@@ -35,6 +35,8 @@ pub struct ConnectionFilter {
     pub protocol: Option<String>,
     /// See [`ClientConnection::user`].
     pub user: Option<String>,
+    /// Whether the client must have made a call other than a health check.
+    pub only_used: bool,
 }
 
 /// A connection as operators see it.
@@ -95,6 +97,13 @@ impl OperationCalls<'_> {
         self.client.count_if_error(self.select_connections(selection).await)
     }
 
+    /// Counts the connections that enforcement would cut off, and describes one of them.
+    pub(super) async fn anonymous_clients(self) -> Result<SelectedConnections, Error> {
+        let user = Some("anonymous".to_owned());
+        let filter = ConnectionFilter { user, only_used: true, ..ConnectionFilter::default() };
+        self.list_connections(&filter, None, 1).await
+    }
+
     /// The connections of AMQP that have opened a virtual host, with their channels. `only`: the one to look for.
     ///
     /// # Errors
@@ -131,7 +140,13 @@ impl OperationCalls<'_> {
         id: Option<ConnectionId>,
         user: Option<String>,
     ) -> Result<Vec<ClientConnection>, Error> {
-        let filter = &ConnectionFilter { id, broker: Some(broker), protocol: Some("amqp".to_owned()), user };
+        let filter = &ConnectionFilter {
+            id,
+            broker: Some(broker),
+            protocol: Some("amqp".to_owned()),
+            user,
+            only_used: false,
+        };
         let mut all = Vec::<ClientConnection>::new();
         loop {
             let after = all.last().map(|last| last.id);
@@ -252,6 +267,7 @@ impl Selection<'_> {
             close_reason: self.close_reason.map(str::to_owned),
             is_whole_reason: self.is_for_rabbitmq,
             with_channels: self.is_for_rabbitmq,
+            only_used: self.filter.only_used,
         })
     }
 }

@@ -5,7 +5,7 @@ use mq_controller::{ClusterCommand, Command};
 use mq_model::access::{
     Access, AlterUser, Change, CreateUser, HostPermission, Mode, Operation, Origin, PasswordKeys, PutUser,
     Quota, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota, SetTopicPermission,
-    TopicPermission,
+    TopicPermission, check_mode_is_chosen,
 };
 use mq_model::controller::{QueueAction, QueueChange, Request};
 use mq_model::image::{Exchange, Image};
@@ -86,7 +86,7 @@ fn refusal(access: &Access, change: &Change) -> Option<ErrorReason> {
 }
 
 #[test]
-fn the_first_user_is_an_administrator_and_makes_the_cluster_observe() {
+fn the_first_user_is_an_administrator_and_an_old_entry_for_it_still_selects_observe_mode() {
     for too_early in [create("a", &["reader"]), Change::SetMode(Mode::Enforce.into()), add(rule("*"))] {
         assert_eq!(refusal(&Access::default(), &too_early), Some(InvalidRequest), "{too_early}");
     }
@@ -104,6 +104,38 @@ fn the_administrator_of_a_configuration_is_created_only_as_the_first_user() {
     let initial = Change::CreateUser(initial.into());
     assert_eq!(after(std::slice::from_ref(&initial)).mode(), Mode::Enforce);
     assert_eq!(after(&[create("a", &["admin"]), initial]), after(&[create("a", &["admin"])]));
+}
+
+#[test]
+fn a_first_user_of_any_kind_is_requested_with_enforcement_unless_a_mode_is_chosen() {
+    let put = PutUser { name: "a".to_owned(), tags: names(&["administrator"]), ..PutUser::default() };
+    let chosen = CreateUser { initial_mode: Some(Mode::Observe.into()), ..new_user("a", &["admin"]) };
+    for (change, mode) in [
+        (create("a", &["admin"]), Mode::Enforce),
+        (Change::PutUser(put.into()), Mode::Enforce),
+        (Change::CreateUser(chosen.into()), Mode::Observe),
+    ] {
+        let first = change.first_user_in(&Access::default()).unwrap();
+        let access = after(&[Change::CreateUser(first.into())]);
+        assert_eq!(access.mode(), mode, "{change}");
+        assert_eq!(change.first_user_in(&access), None);
+    }
+}
+
+#[test]
+fn level_16_needs_a_confirmed_mode_where_the_operator_may_never_have_chosen_one() {
+    let in_mode = |mode: Mode| after(&[create("a", &["admin"]), Change::SetMode(mode.into())]);
+    let confirmations = [None, Some(Mode::Open), Some(Mode::Observe), Some(Mode::Enforce)];
+    for (access, has_issuer, expected) in [
+        (Access::default(), false, [true, true, false, false]),
+        (Access::default(), true, [false, false, false, true]),
+        (in_mode(Mode::Open), true, [true, true, false, false]),
+        (in_mode(Mode::Observe), false, [false, false, true, false]),
+        (in_mode(Mode::Enforce), false, [true, false, false, true]),
+    ] {
+        let accepted = confirmations.map(|mode| check_mode_is_chosen(&access, has_issuer, mode).is_ok());
+        assert_eq!(accepted, expected, "{}, issuer: {has_issuer}", access.mode());
+    }
 }
 
 #[test]

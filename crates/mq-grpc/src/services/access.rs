@@ -2,6 +2,8 @@
 
 mod messages;
 
+pub(super) use messages::chosen_mode;
+
 use super::convert::from_ms;
 use crate::call::Call;
 use crate::status::{Answer, counted};
@@ -82,8 +84,10 @@ async fn set_mode(call: &Call, request: v1::SetModeRequest) -> Answer<v1::SetMod
 
 async fn create_user(call: &Call, request: v1::CreateUserRequest) -> Answer<v1::CreateUserResponse> {
     check_administrator(call)?;
-    let v1::CreateUserRequest { name, password, roles, validate_only } = request;
-    let create = CreateUser { name, password: keys(call, password).await?, roles, ..CreateUser::default() };
+    let v1::CreateUserRequest { name, password, roles, validate_only, auth_mode } = request;
+    let initial_mode = chosen_mode(auth_mode)?.map(Mode::into);
+    let password = keys(call, password).await?;
+    let create = CreateUser { name, password, roles, initial_mode, ..CreateUser::default() };
     apply(call, Change::CreateUser(create.into()), validate_only).await
 }
 

@@ -213,9 +213,11 @@ async fn rebalance(call: &Call, request: v1::RebalanceRequest) -> Answer<v1::Reb
 }
 
 async fn raise_level(call: &Call, request: v1::RaiseLevelRequest) -> Answer<v1::RaiseLevelResponse> {
-    let v1::RaiseLevelRequest { level, validate_only } = request;
+    let v1::RaiseLevelRequest { level, validate_only, auth_mode } = request;
     let level = count("level", level)?.map(Level);
-    let Level(level) = change(call, MetadataRequest::RaiseLevel { level, validate_only }).await?;
+    let mode = super::access::chosen_mode(auth_mode)?;
+    let Level(level) =
+        call.broker.operations().raise_level(level, mode, validate_only).await.map_err(counted)?;
     Ok(v1::RaiseLevelResponse { level: level as i32 })
 }
 

@@ -47,6 +47,7 @@ fn filter(given: Option<v1::ConnectionFilter>) -> Result<ConnectionFilter, Error
     let given = given.unwrap_or_default();
     let bad_id = || invalid("connection_id", "it is not a connection id; expected one like 2-9f3a01c4");
     Ok(ConnectionFilter {
+        only_used: false,
         id: id(&given.connection_id, bad_id)?,
         broker: optional_broker_id(given.broker_id)?,
         protocol: Some(given.protocol).filter(|protocol| !protocol.is_empty()),

@@ -17,13 +17,14 @@ impl Connected {
     /// Creates the administrator `admin`, and enforces rules.
     pub(crate) async fn enforce(&self) {
         self.create_user("admin", &["admin"]).await;
-        self.change_access(Change::SetMode(Mode::Enforce.into())).await;
     }
 
     pub(crate) async fn create_user(&self, name: &str, roles: &[&str]) {
         let password = self.local().access().password_keys(PASSWORD.to_owned()).await.ok();
         let roles = roles.iter().map(|&role| role.to_owned()).collect();
-        let create = CreateUser { name: name.to_owned(), password, roles, ..CreateUser::default() };
+        let initial_mode = self.local().image().access.users.is_empty().then_some(Mode::Enforce.into());
+        let create =
+            CreateUser { name: name.to_owned(), password, roles, initial_mode, ..CreateUser::default() };
         self.change_access(Change::CreateUser(create.into())).await;
     }
 

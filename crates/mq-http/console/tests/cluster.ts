@@ -77,7 +77,6 @@ export class Cluster {
     await Promise.all(this.brokers.map((_, index) => this.startBroker(index + 1)));
     if (!enforced) return;
     this.mqctl("user create admin --role admin --new-password-file password");
-    this.mqctl("auth enforce");
   }
 
   async startBroker(id: number) {

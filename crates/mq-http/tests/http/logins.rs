@@ -13,11 +13,11 @@ pub(crate) async fn enforce(server: &Running) {
             name: role.to_owned(),
             password,
             roles: vec![role.to_owned()],
+            initial_mode: (role == "admin").then_some(Mode::Enforce.into()),
             ..Default::default()
         };
         local.access().change(Change::CreateUser(create.into()), false).await.expect("it is valid");
     }
-    local.access().change(Change::SetMode(Mode::Enforce.into()), false).await.expect("it is valid");
 }
 
 pub(crate) fn basic(user: &str) -> String {

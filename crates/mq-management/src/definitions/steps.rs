@@ -58,17 +58,6 @@ impl Action {
             _ => false,
         }
     }
-
-    pub(super) fn makes_administrator_with_password(&self) -> bool {
-        let has_password = match self {
-            Action::User(_, _, password) => {
-                matches!(password, NewPassword::Plain(_) | NewPassword::Hashed(_))
-            }
-            Action::State(StateAction::User(user)) => user.password.is_some(),
-            _ => false,
-        };
-        has_password && self.makes_administrator()
-    }
 }
 
 /// Carries out batches of steps from `next` on, until the deadline has passed. Returns the number of the next step.

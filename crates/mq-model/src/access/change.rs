@@ -200,7 +200,15 @@ impl fmt::Display for Change {
             }
             Change::CreateUser(create) => {
                 let password = if create.password.is_some() { "a" } else { "no" };
-                write!(f, "create user {} with roles {:?} and {password} password", create.name, create.roles)
+                write!(
+                    f,
+                    "create user {} with roles {:?} and {password} password",
+                    create.name, create.roles
+                )?;
+                match create.initial_mode {
+                    Some(mode) => write!(f, ", and {}", Change::SetMode(mode)),
+                    None => Ok(()),
+                }
             }
             Change::AlterUser(alter) => {
                 let password = password_verb(alter.password.is_some(), alter.remove_password);

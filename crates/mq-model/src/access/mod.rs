@@ -8,6 +8,7 @@ pub use crate::store::access::{
     PutUser, Quota, RehashPassword, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota,
     SetTopicPermission, TopicPermission, User,
 };
+pub use first_credential::{CHOSEN_MODE, check_mode_is_chosen};
 pub use imported::ADMINISTRATOR_TAG;
 pub use kafka::KAFKA_ACLS;
 pub use key::ACCESS_KEYS;
@@ -25,6 +26,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 mod change;
+mod first_credential;
 mod imported;
 mod kafka;
 mod key;

@@ -15,14 +15,14 @@ pub(crate) async fn secure(server: &Running) {
     let change = async |change| administrator.access().change(change, false).await.expect("it is valid");
     for (name, roles) in [("admin", vec!["admin".to_owned()]), (USER, vec![])] {
         let password = administrator.access().password_keys("a password".repeat(2)).await.ok();
+        let initial_mode = (name == "admin").then_some(Mode::Enforce.into());
         change(Change::CreateUser(
-            CreateUser { name: name.to_owned(), password, roles, ..Default::default() }.into(),
+            CreateUser { name: name.to_owned(), password, roles, initial_mode, ..Default::default() }.into(),
         ))
         .await;
         let key = AccessKey { id: name.to_owned(), secret: SECRET.to_owned(), created_at_ms: 0 };
         change(Change::CreateKey(CreateKey { user: name.to_owned(), key }.into())).await;
     }
-    change(Change::SetMode(Mode::Enforce.into())).await;
 }
 
 fn signed(client: &Client, key: &str, secret: &str, hours_off: i64) -> Client {

@@ -6,9 +6,9 @@ Examples:
   mqctl auth enforce
   mqctl --local mq-data auth observe
 
-A cluster is open until its first user is created. It then switches to observe mode, in which all requests are \
-allowed and each broker's audit log records those that would be denied. Enforce ACLs once no more such entries \
-appear.";
+A cluster is open until it gets its first user or an OIDC issuer, and then enforces ACLs. In observe mode, requests \
+are allowed and each broker's audit log records those that would be denied. A known user's wrong password is refused \
+in every mode.";
 
 pub(crate) const USER: &str = "\
 Examples:
@@ -26,7 +26,8 @@ Examples:
   mqctl user create oidc:ada --role operator --no-password
 
 Without a password option, mqctl prompts for the password. The first user must be an administrator, and is created on \
-a broker's machine with --local.";
+a broker's machine with --local. It turns enforcement on, so the command fails while anonymous clients are \
+connected, unless you choose with --auth-mode.";
 
 pub(crate) const USER_ALTER: &str = "\
 Examples:

@@ -29,7 +29,7 @@ pub(super) async fn status(session: &Session) -> anyhow::Result<()> {
         let meaning = match status.mode.as_str() {
             "enforce" => "requests that no ACL rule allows are denied",
             _ if status.enforced => ALWAYS_ENFORCED,
-            "observe" => "nothing is denied; the audit log records what would be",
+            "observe" => "only wrong passwords are refused; the audit log records what else would be",
             _ => "all clients have full access, except to access management",
         };
         format!("user   {who}\nmode   {}: {meaning}", status.mode)
@@ -41,7 +41,9 @@ pub(super) async fn set_mode(session: &Session, mode: Mode, change: Change) -> a
     call(session, session.client.set_mode(request)).await?;
     let what = match mode {
         Mode::Enforce => "enforce the ACLs; mqctl auth observe reverts this",
-        Mode::Observe => "observe: nothing is denied, and the audit log records what would be",
+        Mode::Observe => {
+            "observe: only wrong passwords are refused, and the audit log records what else would be"
+        }
         _ => "let everybody read, write and delete everything",
     };
     report(session, change, &format!("the brokers now {what}"), &format!("would {what}"))?;

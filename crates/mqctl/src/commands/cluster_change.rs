@@ -170,8 +170,11 @@ pub(super) async fn rebalance(session: &Session, change: SlowChange) -> anyhow::
 
 /// `cluster raise-level`.
 pub(super) async fn raise_level(session: &Session, args: ClusterRaiseLevel) -> anyhow::Result<()> {
+    let auth_mode = args.auth_mode.map_or(v1::Mode::Unspecified, v1::Mode::from).into();
     let raise = async |level, validate_only| {
-        session.call(session.client.raise_level(v1::RaiseLevelRequest { level, validate_only })).await
+        session
+            .call(session.client.raise_level(v1::RaiseLevelRequest { level, validate_only, auth_mode }))
+            .await
     };
     let previous_level = session.call(session.client.describe_cluster(&[])).await?.level;
     let level = raise(args.level.unwrap_or(0), true).await?;

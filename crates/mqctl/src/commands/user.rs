@@ -7,6 +7,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use super::auth::{call, listed, report};
 use crate::{
     cli::access::{Change, Deletion, NamedChange, NewPassword, UserAlter, UserCreate},
+    cli::auth_mode::AuthMode,
     exit::usage,
     json::access as json,
     output::yes_or_no,
@@ -19,9 +20,15 @@ use crate::{
 const GENERATED_PASSWORD_CHARS: usize = 24;
 
 pub(super) async fn create(session: &Session, args: UserCreate) -> anyhow::Result<()> {
-    let UserCreate { user: NamedChange { name, change }, roles, password: source } = args;
-    let mut request =
-        v1::CreateUserRequest { name: name.clone(), password: None, roles, validate_only: true };
+    let UserCreate { user: NamedChange { name, change }, roles, auth_mode, password: source } = args;
+    let mode = auth_mode.map_or(v1::Mode::Unspecified, v1::Mode::from);
+    let mut request = v1::CreateUserRequest {
+        name: name.clone(),
+        password: None,
+        roles,
+        validate_only: true,
+        auth_mode: mode.into(),
+    };
     // Nobody should type a password twice only to hear that the name is taken.
     call(session, session.client.create_user(request.clone())).await?;
     let is_first = call(session, session.client.describe_access()).await?.users.is_empty();
@@ -29,10 +36,11 @@ pub(super) async fn create(session: &Session, args: UserCreate) -> anyhow::Resul
     (request.password, request.validate_only) = (password.clone(), change.dry_run);
     call(session, session.client.create_user(request)).await?;
     report_user(session, change, "create", &name, password.as_deref().filter(|_| source.generate_password))?;
-    if is_first && !change.dry_run && !session.client.describe_session().await?.enforced {
-        session.say(
-            "the brokers now observe: their audit logs say who would be refused; then run mqctl auth enforce",
-        );
+    if is_first && !change.dry_run {
+        session.say(match auth_mode {
+            None | Some(AuthMode::Enforce) => "the brokers now enforce ACLs, so every client must log in",
+            Some(AuthMode::Observe | AuthMode::Open) => "once all clients log in, run mqctl auth enforce",
+        });
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_broker::{
     BrokerSession,
-    access::{Change, CreateUser},
+    access::{Change, CreateUser, Mode},
 };
 use mq_client::{
     Client, QueueOptions,
@@ -46,7 +46,8 @@ fn parts_with_problems(bundle: &Value) -> Vec<&str> {
 async fn create_root(administrator: &BrokerSession) {
     let password = administrator.access().password_keys(format!("{PLANTED}-password")).await.ok();
     let (name, roles) = ("root".to_owned(), vec!["admin".to_owned()]);
-    let create = CreateUser { name, password, roles, ..CreateUser::default() };
+    let initial_mode = Some(Mode::Observe.into());
+    let create = CreateUser { name, password, roles, initial_mode, ..CreateUser::default() };
     administrator.access().change(Change::CreateUser(create.into()), false).await.expect("it is valid");
 }
 

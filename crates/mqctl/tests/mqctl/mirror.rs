@@ -11,7 +11,7 @@ mod verify;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use mq_broker::access::{Change, CreateUser};
+use mq_broker::access::{Change, CreateUser, Mode};
 use mq_client::{Client, Options, v1};
 use mq_kafka_wire::ErrorCode;
 use mq_testkit::{Running, Stopped, listen};
@@ -96,6 +96,7 @@ async fn create_root(broker: &Running) -> TempDir {
         name: "root".to_owned(),
         password: Some(keys),
         roles: vec!["admin".to_owned()],
+        initial_mode: Some(Mode::Observe.into()),
         ..CreateUser::default()
     };
     broker.local().access().change(Change::CreateUser(root.into()), false).await.expect("it is new");

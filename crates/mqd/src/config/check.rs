@@ -58,7 +58,8 @@ impl LoadedConfig {
         if !security.initial_password.is_empty() && !security.initial_password_file.is_empty() {
             let at = self.source("security.initial_password");
             problems.push(format!("{at}: security.initial_password_file is set too; set one of the two"));
-        } else if !self.config.has_initial_password()
+        } else if security.initial_password.is_empty()
+            && security.initial_password_file.is_empty()
             && security.initial_user != Config::default().security.initial_user
         {
             problems.push(format!(

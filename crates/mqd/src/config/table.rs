@@ -79,9 +79,12 @@ pub(super) fn is_section(name: &str) -> bool {
 }
 
 impl Config {
-    /// Whether the configuration gives a first administrator whose login a new cluster enforces.
+    /// Whether the configuration gives a first administrator, and so turns enforcement on.
     pub(crate) fn has_initial_password(&self) -> bool {
-        !self.security.initial_password.is_empty() || !self.security.initial_password_file.is_empty()
+        let security = &self.security;
+        let sources =
+            [&security.initial_password, &security.initial_password_file, &security.admin_password_file];
+        sources.iter().any(|source| !source.is_empty())
     }
 
     /// Whether the broker enforces ACLs in every mode, because other machines can reach it.

@@ -75,7 +75,7 @@ impl Declaration {
         let begun = Instant::now();
         let mut conflicts_count = 0;
         let outcome = loop {
-            let error = match self.attempt(session, &digest_file, is_founding).await {
+            let error = match self.attempt(session, &digest_file).await {
                 Ok(outcome) => break outcome,
                 Err(error) => error,
             };
@@ -106,14 +106,9 @@ impl Declaration {
         encode_hex(&Hash::Sha256.of_secret(&secret, salt.as_bytes()))
     }
 
-    async fn attempt(
-        &self,
-        session: &BrokerSession,
-        digest_file: &DigestFile,
-        is_founding: bool,
-    ) -> anyhow::Result<Outcome> {
+    async fn attempt(&self, session: &BrokerSession, digest_file: &DigestFile) -> anyhow::Result<Outcome> {
         // The check comes first, because it brings this broker's metadata up to date.
-        let mut import = self.check(session).await?;
+        let import = self.check(session).await?;
         let version = self.version();
         let access = session.image().access.clone();
         if digest_file.read()?.is_none() && access.applied_files.contains(&version) {
@@ -126,9 +121,6 @@ impl Declaration {
         let Report { problems, losses, .. } = &import.report;
         ensure!(problems.is_empty(), "{}", summary(problems));
         ensure!(losses.is_empty(), "{}; {}", summary(losses), self.advice_on_losses);
-        if is_founding {
-            import.enforce_logins(&session.image().access);
-        }
         self.log(&import.report);
 
         let mut next = 0;

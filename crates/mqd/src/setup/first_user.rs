@@ -12,20 +12,14 @@ use std::path::Path;
 const ADMINISTRATOR: &str = "admin";
 
 /// Does nothing if the cluster has users. A password file is then not even read.
-pub(super) async fn create(
-    session: &BrokerSession,
-    config: &Config,
-    is_founding: bool,
-) -> anyhow::Result<()> {
+pub(super) async fn create(session: &BrokerSession, config: &Config) -> anyhow::Result<()> {
     while session.image().access.users.is_empty() {
         let Some((name, password)) = credentials(config)? else { break };
-        let enforces =
-            (is_founding && config.has_initial_password()) || session.authority().mode() == Mode::Enforce;
         let create = CreateUser {
             name: name.to_owned(),
             password: Some(session.authority().derive_keys(password).await),
             roles: vec![ADMIN_ROLE.to_owned()],
-            initial_mode: Some(if enforces { Mode::Enforce } else { Mode::Observe }.into()),
+            initial_mode: Some(Mode::Enforce.into()),
             ..CreateUser::default()
         };
         match session.access().change(Change::CreateUser(create.into()), false).await {
@@ -38,17 +32,18 @@ pub(super) async fn create(
 
 fn credentials(config: &Config) -> anyhow::Result<Option<(&str, Password)>> {
     let security = &config.security;
-    let read = |file: &str, accept: fn(String) -> anyhow::Result<Password>| {
-        let password = Password::read_text(Path::new(file)).map_err(anyhow::Error::from).and_then(accept);
+    let read = |file: &str| {
+        let password =
+            Password::read_text(Path::new(file)).map_err(anyhow::Error::from).and_then(initial_password);
         password
             .with_context(|| format!("could not create the first administrator with the password in {file}"))
     };
     Ok(Some(if !security.initial_password.is_empty() {
         (&security.initial_user, initial_password(security.initial_password.clone())?)
     } else if !security.initial_password_file.is_empty() {
-        (&security.initial_user, read(&security.initial_password_file, initial_password)?)
+        (&security.initial_user, read(&security.initial_password_file)?)
     } else if !security.admin_password_file.is_empty() {
-        (ADMINISTRATOR, read(&security.admin_password_file, |text| Ok(Password::new(text)?))?)
+        (ADMINISTRATOR, read(&security.admin_password_file)?)
     } else {
         return Ok(None);
     }))

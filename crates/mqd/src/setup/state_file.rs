@@ -11,8 +11,8 @@ use mq_types::FindingCode;
 use std::path::Path;
 
 /// # Errors
-/// The file cannot be applied, and the cluster is new or the file has a replaced service's definitions. Otherwise the
-/// broker serves without the file, and reports that in health.
+/// The file cannot be applied, and the cluster is new, or the file has a replaced service's definitions or an open
+/// cluster's first users. Otherwise the broker serves without the file, and reports that in health.
 pub(super) async fn apply(
     broker: &Broker,
     session: &BrokerSession,
@@ -40,12 +40,31 @@ pub(super) async fn apply(
             "{name} is not applied, because the cluster has applied another version since this one; to return to this \
              version, apply it with mqctl"
         ),
-        Err(error) if is_founding || declared.has_definitions => return Err(error),
+        Err(error) if is_founding || declared.has_definitions || lacks_users_of(session, path) => {
+            return Err(error);
+        }
         Err(error) => format!("{error:#}"),
     };
     tracing::warn!("{message}");
     broker.report_startup_problem(FindingCode::StateFileNotApplied, message);
     Ok(())
+}
+
+/// True if the file has users, while the cluster has none and is open.
+fn lacks_users_of(session: &BrokerSession, path: &Path) -> bool {
+    let has_users = |text: String| {
+        if is_json(&text) {
+            serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|file| !file["users"][0].is_null())
+        } else {
+            StateFile::parse(text.as_bytes()).is_ok_and(|file| !file.users.is_empty())
+        }
+    };
+    !session.authority().checks_logins() && read(path).is_ok_and(has_users)
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    let bytes = state_file::read(std::fs::File::open(path)?)?;
+    Ok(mq_types::text::decode(&bytes)?)
 }
 
 async fn read_and_apply(
@@ -54,8 +73,7 @@ async fn read_and_apply(
     path: &Path,
     is_founding: bool,
 ) -> anyhow::Result<Outcome> {
-    let bytes = state_file::read(std::fs::File::open(path)?)?;
-    let text = mq_types::text::decode(&bytes)?;
+    let text = read(path)?;
     session.require_feature(APPLIED_FILES)?;
 
     let mut options = StateOptions::default();

@@ -98,6 +98,8 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/cluster/read_conformance::",
     "mq-tests/cluster/replay::",
     "mq-tests/cluster/security::commands::rules_are_added",
+    "mq-tests/cluster/security::first_credential::anonymous_clients_of_other",
+    "mq-tests/cluster/security::first_credential::every_first",
     "mq-tests/cluster/security::migration::",
     "mq-tests/cluster/security::mirror::",
     "mq-tests/cluster/security::peers::",

@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 from mq_client import Client
@@ -54,9 +53,6 @@ def test_a_job_outlasts_the_token_of_its_stream(tmp_path):
     configs = {"oidc.issuer": ISSUER, "oidc.audience": "mq", "oidc.roles_claim": "roles", "oidc.keys": str(keys)}
 
     with Broker(configs=configs) as broker, Client(broker.address, token=signed_token(key, 3600)) as client:
-        mqctl = [Path(broker._program).with_name("mqctl"), "--local", Path(broker._directory.name, "data")]
-        output(*mqctl, "user", "create", "admin", "--role", "admin", "--generate-password")
-        output(*mqctl, "auth", "enforce")
         client.create_topic("jobs", 1)
         client.produce("jobs", "long")
 

@@ -330,7 +330,7 @@ fn standby(runs: &mut Runs, store: &Path) {
 
 fn access(runs: &mut Runs) {
     runs.ok(&[
-        "user create root --role admin --generate-password",
+        "user create root --role admin --generate-password --auth-mode observe",
         "role create readers",
         "user create ann --role readers --generate-password",
         "user alter ann --generate-password",

@@ -44,6 +44,11 @@ fn to_api<Api: Copy, Own: Copy + PartialEq>(table: &[(Api, Own)], value: Own) ->
     table.iter().find(|(_, own)| *own == value).expect("the tables are complete").0
 }
 
+/// The field `auth_mode`, which may be left out.
+pub(crate) fn chosen_mode(given: i32) -> Result<Option<Mode>, Error> {
+    (given != 0).then(|| from_api(&MODES, "auth_mode", given)).transpose()
+}
+
 pub(super) fn mode(given: i32) -> Result<Mode, Error> {
     from_api(&MODES, "mode", given)
 }

@@ -19,7 +19,7 @@ function setMode(present: Mode): void {
   propose({
     title: "Change the authorization mode",
     action: "Change",
-    text: "With enforce, requests require authentication and an ACL rule. With observe, all requests are allowed, and the audit log records those that would be denied. With open, they are allowed and not recorded.",
+    text: "With enforce, requests require authentication and an ACL rule. With observe, anonymous requests are allowed too, and the audit log records those that would be denied. With open, they are allowed and not recorded. A user’s wrong password is always refused.",
     fields: { mode: { label: "Mode", options: MODES.map((mode) => word(Mode[mode])), value: word(Mode[present]) } },
     command: ({ mode }) => mqctl("auth", mode),
     run: ({ mode }, validateOnly) =>
@@ -57,10 +57,10 @@ export function Access({ session: { user, roles, mode, enforced } }: { session: 
   ) : (
     <Empty
       title="This cluster does not require authentication"
-      command="mqctl --local mq-data user create admin --role admin"
+      command="mqctl --local mq-data user create admin --role admin --auth-mode enforce"
     >
       Log in as an administrator to change that. If there is none yet, run this on a broker’s machine, with its data
-      directory:
+      directory. Every client must then log in:
     </Empty>
   );
   return (

@@ -3,10 +3,10 @@
 use super::actions::{StateAction, UserChange};
 use super::{StatePlan, plan_removals, resource};
 use crate::definitions::file::Place;
-use crate::definitions::plan_users::NOT_ENFORCED;
+use crate::definitions::plan_users::note_mode;
 use mq_broker::BrokerSession;
 use mq_broker::access::{
-    ADMIN_ROLE, Access, Change, CreateUser, Mode, Operation, Origin, PasswordKeys, Quota, ResourceType, Rule,
+    ADMIN_ROLE, Access, Change, CreateUser, Operation, Origin, PasswordKeys, Quota, ResourceType, Rule,
     Rules, SetQuota, Subject,
 };
 use mq_broker::auth::Password;
@@ -77,9 +77,7 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
         return;
     }
     check_administrators(plan, session, &before, &after);
-    if session.authority().mode() != Mode::Enforce {
-        plan.report.note(&"users", &NOT_ENFORCED);
-    }
+    note_mode(session, &mut plan.report);
 }
 
 /// Refuses a file after which no administrator could log in. One without a password may have a certificate or a token, but

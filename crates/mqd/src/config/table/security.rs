@@ -15,13 +15,12 @@ section! {
     allow_anonymous: Bool = true;
     /// The name of the first administrator, who gets the initial password.
     initial_user: Text = "admin".to_owned();
-    /// The password of the first administrator. A cluster that is founded with it enforces logins from its
-    /// first connection, with or without TLS. It has no effect once the cluster has users. Empty: none.
+    /// The password of the first administrator. The cluster then enforces logins, with or without TLS,
+    /// even if anonymous clients are connected. It has no effect once the cluster has users. Empty: none.
     initial_password: Text = String::new();
     /// A file with the initial password, instead of security.initial_password.
     initial_password_file: Text = String::new();
-    /// Like security.initial_password_file for the user "admin", but the cluster does not enforce logins
-    /// because of it. Prefer security.initial_password_file.
+    /// The same as security.initial_password_file, but always for the user "admin".
     admin_password_file: Text = String::new();
     /// Whether /livez, /readyz, /primary and the gRPC health check respond without authentication, for load balancers
     /// and Kubernetes. They then report only whether the broker is ready.
