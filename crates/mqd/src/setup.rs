@@ -5,6 +5,7 @@
 
 mod declaration;
 mod first_user;
+mod last_start;
 mod protection;
 mod state_file;
 mod variables;
@@ -13,7 +14,8 @@ use crate::config::markers::Marker;
 use crate::config::{Config, Declared};
 use anyhow::Context;
 use mq_broker::api::Error;
-use mq_broker::{Broker, Session};
+use mq_broker::{Broker, BrokerSession, Session};
+use mq_exchanges::{Exchanges, VirtualHost};
 use mq_types::{ErrorReason, QuorumId};
 use std::time::Duration;
 
@@ -43,7 +45,7 @@ pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -
 
     first_user::create(&session, config).await?;
     state_file::apply(broker, &session, config, declared, is_founding).await?;
-    if !declaration::is_state_from_backup(&session, config, is_founding) {
+    if config.broker.drop_in && !declaration::is_state_from_backup(&session, config, is_founding) {
         variables::apply(&session, config, declared).await?;
     }
     protection::check(&session, config, declared).await?;
@@ -52,6 +54,12 @@ pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -
 
 fn may_pass(error: &Error) -> bool {
     error.reason().retriable() || error.reason() == ErrorReason::OutcomeUnknown
+}
+
+/// Waits until this broker's metadata has all that the controller has committed. That of a joining broker may lag.
+async fn catch_up(session: &BrokerSession) -> anyhow::Result<()> {
+    let host = VirtualHost::open(&Exchanges::of(session)?, session, "");
+    until_done(|| host.catch_up()).await.context("could not read the cluster's metadata")
 }
 
 /// Repeats a change until it succeeds or is refused for good.

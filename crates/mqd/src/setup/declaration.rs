@@ -4,9 +4,10 @@
 //! the digest of its last version in its data directory. A broker without one, such as a new or replaced broker, may have
 //! been given an old version. It consults the cluster's list of applied versions instead, and applies none of them again.
 
+use super::last_start::LastStartFile;
 use super::{may_pass, pause};
 use crate::config::Config;
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use mq_broker::BrokerSession;
 use mq_broker::access::{APPLIED_FILES, Change};
 use mq_broker::api::Error;
@@ -14,9 +15,7 @@ use mq_broker::auth::Hash;
 use mq_management::definitions::{Import, ImportOptions, Report, StateOptions};
 use mq_notation::json_record::encode_hex;
 use mq_notation::state_file::is_json;
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// For how long a cluster that is in use waits for its controller, before the declaration counts as failed.
@@ -25,18 +24,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const CONFLICTS_MAX_COUNT: usize = 3;
 /// How many lines of a report a message names.
 const SHOWN_LINES_COUNT: usize = 5;
+/// The file in the data directory that has the digest of the last version.
+const DIGEST_FILE: &str = ".last-state-file";
 /// Stands for the digest until a version is applied completely, so that a return to the previous version is applied too.
 const INCOMPLETE: &str = "incomplete";
 
-/// One version of a declared state. Each source of such states has its own `digest_file`, and is independent of the others.
+/// One version of a declared state.
 pub(super) struct Declaration {
     /// What the log calls the source.
     pub(super) name: String,
-    /// The name of the file in the data directory that has the digest of the source's last version.
-    pub(super) digest_file: &'static str,
     /// A state file in TOML, or RabbitMQ definitions in JSON.
     pub(super) text: String,
-    /// The passwords and the scope of a text in TOML.
+    /// The passwords of a text in TOML.
     pub(super) options: StateOptions,
     /// What an operator can do if the state can delete records, or has definitions that mq does not support.
     pub(super) advice_on_losses: String,
@@ -65,9 +64,8 @@ impl Declaration {
         data_dir: &Path,
         is_founding: bool,
     ) -> anyhow::Result<Outcome> {
-        let cluster_id = session.image().cluster_id.clone();
-        let digest = self.digest_with_passwords(&cluster_id);
-        let digest_file = DigestFile { path: data_dir.join(self.digest_file), cluster_id };
+        let digest = self.digest_with_passwords(&session.image().cluster_id);
+        let digest_file = LastStartFile::new(session, data_dir, DIGEST_FILE);
         if !is_founding && digest_file.read()?.is_some_and(|last| last == digest) {
             return Ok(Outcome::Current);
         }
@@ -106,7 +104,7 @@ impl Declaration {
         encode_hex(&Hash::Sha256.of_secret(&secret, salt.as_bytes()))
     }
 
-    async fn attempt(&self, session: &BrokerSession, digest_file: &DigestFile) -> anyhow::Result<Outcome> {
+    async fn attempt(&self, session: &BrokerSession, digest_file: &LastStartFile) -> anyhow::Result<Outcome> {
         // The check comes first, because it brings this broker's metadata up to date.
         let import = self.check(session).await?;
         let version = self.version();
@@ -155,33 +153,6 @@ impl Declaration {
                 summary(&report.unlisted)
             );
         }
-    }
-}
-
-/// The file with the digest of the version with which this broker last started.
-struct DigestFile {
-    path: PathBuf,
-    /// A directory that was emptied with `rm *` keeps its hidden files, whose digests say nothing about a new cluster.
-    cluster_id: String,
-}
-
-impl DigestFile {
-    fn read(&self) -> anyhow::Result<Option<String>> {
-        let bytes = match fs::read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.with_context(|| format!("could not read {}", self.path.display()))?,
-        };
-        let text = String::from_utf8_lossy(&bytes);
-        let own = text.trim_end().rsplit_once(' ').filter(|(cluster_id, _)| *cluster_id == self.cluster_id);
-        Ok(own.map(|(_, digest)| digest.to_owned()))
-    }
-
-    fn write(&self, digest: &str) -> anyhow::Result<()> {
-        let write = || {
-            mq_broker::tls::replace_file(&self.path, &format!("{} {digest}\n", self.cluster_id), 0o600)?;
-            File::open(self.path.parent().expect("the file is in the data directory"))?.sync_all()
-        };
-        write().with_context(|| format!("could not write {}", self.path.display()))
     }
 }
 

@@ -85,7 +85,6 @@ async fn read_and_apply(
 
     let declaration = Declaration {
         name: path.display().to_string(),
-        digest_file: ".last-state-file",
         text,
         options,
         advice_on_losses: format!("to accept that, run `mqctl {command}`"),

@@ -4,7 +4,8 @@
 //! the whole cluster. So a broker remembers the variables of its last start, and applies only those that have changed
 //! since. A broker that remembers none sets only what the cluster lacks.
 
-use super::until_done;
+use super::last_start::LastStartFile;
+use super::{catch_up, until_done};
 use crate::config::{Config, Declared, DeclaredTopic, DeclaredUser};
 use anyhow::{Context, ensure};
 use mq_broker::BrokerSession;
@@ -14,8 +15,6 @@ use mq_broker::auth::{Hash, Password};
 use mq_broker::controller::Request;
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::Path;
 
 /// The file in the data directory that has the [`Remembered`] variables.
 const FILE: &str = ".variables";
@@ -33,33 +32,31 @@ pub(super) async fn apply(
     config: &Config,
     declared: &Declared,
 ) -> anyhow::Result<()> {
-    let path = config.broker.data_dir.join(FILE);
-    let before = read(&path).with_context(|| format!("could not read {}", path.display()))?;
-    let table = |name| before.as_ref().and_then(|before| before.get(name));
+    let users = declared.users.iter().map(|user| (user.name.clone(), digest(user))).collect();
+    let tables = [(DEFAULTS_TABLE, declared.topic_defaults.clone()), (USERS_TABLE, users)];
+    let now = Remembered::from(tables.map(|(name, entries)| (name.to_owned(), entries)));
 
-    apply_defaults(session, &declared.topic_defaults, table(DEFAULTS_TABLE)).await?;
-    apply_users(session, &declared.users, table(USERS_TABLE)).await?;
+    let file = LastStartFile::new(session, &config.broker.data_dir, FILE);
+    let before = file.read()?.map(|text| toml::from_str::<Remembered>(&text));
+    let before =
+        before.transpose().with_context(|| format!("{FILE} in the data directory is damaged; delete it"))?;
+    if before.as_ref() != Some(&now) {
+        // A broker that declares nothing must start without a majority too.
+        if now.values().chain(before.iter().flat_map(Remembered::values)).any(|entries| !entries.is_empty()) {
+            catch_up(session).await?;
+        }
+        let table = |name| before.as_ref().and_then(|before| before.get(name));
+        apply_defaults(session, &declared.topic_defaults, table(DEFAULTS_TABLE)).await?;
+        apply_users(session, &declared.users, table(USERS_TABLE)).await?;
+        file.write(&toml::to_string(&now)?)?;
+    }
+
     for topic in &declared.topics {
         let created = until_done(|| create_topic(session, config, topic)).await;
         created
             .with_context(|| format!("could not create the topic {:?} (KAFKA_CREATE_TOPICS)", topic.name))?;
     }
-
-    let users = declared.users.iter().map(|user| (user.name.clone(), digest(user))).collect();
-    let tables = [(DEFAULTS_TABLE, declared.topic_defaults.clone()), (USERS_TABLE, users)];
-    let after = Remembered::from(tables.map(|(name, entries)| (name.to_owned(), entries)));
-    if before.as_ref() != Some(&after) {
-        let written = mq_broker::tls::replace_file(&path, &toml::to_string(&after)?, 0o600);
-        written.with_context(|| format!("could not write {}", path.display()))?;
-    }
     Ok(())
-}
-
-fn read(path: &Path) -> anyhow::Result<Option<Remembered>> {
-    match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        text => Ok(Some(toml::from_str(&text?)?)),
-    }
 }
 
 async fn apply_defaults(
