@@ -12,7 +12,7 @@ pub mod client_hello;
 pub mod condition;
 /// A program's modules cannot be imported, so the source is included.
 #[path = "../../../crates/mqd/src/config/mod.rs"]
-#[cfg_attr(not(test), expect(dead_code, reason = "the program uses all of it"))]
+#[expect(dead_code, unused_imports, reason = "the program uses all of it")]
 mod config;
 pub mod configuration;
 mod damage;

@@ -9,7 +9,7 @@ use super::{catch_up, until_done};
 use crate::config::{Config, Declared, DeclaredTopic, DeclaredUser};
 use anyhow::{Context, ensure};
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMIN_ROLE, AlterUser, Change, CreateUser};
+use mq_broker::access::{ADMIN_ROLE, AlterUser, Change, CreateUser, User};
 use mq_broker::api::Error;
 use mq_broker::auth::{Hash, Password};
 use mq_broker::controller::Request;
@@ -115,7 +115,7 @@ async fn apply_users(
     for user in wanted {
         let is_new_or_edited = match before {
             Some(before) => before.get(&user.name) != Some(&digest(user)),
-            None => session.image().access.users.get(&user.name).is_none_or(|it| it.is_placeholder()),
+            None => session.image().access.users.get(&user.name).is_none_or(User::is_placeholder),
         };
         if is_new_or_edited {
             let put = until_done(|| put_user(session, user)).await;

@@ -6,7 +6,7 @@ mod logins;
 mod rules;
 mod topics;
 
-use super::properties::{Environment, Properties};
+use super::properties::{Environment, Properties, Property};
 use super::translation::Translation;
 use super::{rules::judge, volumes};
 
@@ -66,7 +66,7 @@ pub(super) fn translate(translation: &mut Translation<'_>, environment: &Environ
     properties.extend(environment.properties(&["KAFKA_CFG_", "KAFKA_"], &OTHER_VARIABLES));
 
     let directories = ["log.dirs", "log.dir", "metadata.log.dir"].map(|name| properties.take(name));
-    let named_paths = directories.iter().flatten().flat_map(|directories| directories.items());
+    let named_paths = directories.iter().flatten().flat_map(Property::items);
     volumes::refuse_unused(translation, named_paths.chain(DATA_PATHS));
 
     let listeners = listeners::read(translation, &mut properties, environment.host_name());

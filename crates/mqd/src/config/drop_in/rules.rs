@@ -45,7 +45,7 @@ pub(super) fn judge(translation: &mut Translation<'_>, mut properties: Propertie
             match rule.verdict {
                 Verdict::Needs(need) if !is_among(OFF) => translation.require(&property.origin, need),
                 Verdict::Refused { unless, why } if !is_among(unless) => {
-                    translation.refuse(&property.origin, why)
+                    translation.refuse(&property.origin, why);
                 }
                 _ => {}
             }

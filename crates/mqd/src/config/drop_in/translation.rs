@@ -6,6 +6,7 @@ use crate::config::message::shown;
 use crate::config::table::Config;
 use mq_broker::auth::Password;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::File;
 use std::path::PathBuf;
 
@@ -78,7 +79,7 @@ impl<'a> Translation<'a> {
     }
 
     /// Sets a key to a text that is parsed like one of mq's variables.
-    pub(super) fn set(&mut self, key: &'static str, value: impl ToString, origin: &str) {
+    pub(super) fn set(&mut self, key: &'static str, value: impl Display, origin: &str) {
         self.defaults.insert(key, (RawValue::Untyped(value.to_string()), origin.to_owned()));
     }
 
@@ -106,7 +107,7 @@ impl<'a> Translation<'a> {
     }
 
     /// Stops the start. `why` continues a sentence whose subject is the origin, and ends with the fix.
-    pub(super) fn refuse(&mut self, origin: &str, why: impl std::fmt::Display) {
+    pub(super) fn refuse(&mut self, origin: &str, why: impl Display) {
         let problem = format!("{origin} {why}");
         if self.problems.last() != Some(&problem) {
             self.problems.push(problem);

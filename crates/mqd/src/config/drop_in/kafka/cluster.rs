@@ -98,7 +98,7 @@ fn parse_voters(translation: &mut Translation<'_>, list: &Property) -> Vec<Voter
         match parse(item) {
             Some(voter) => voters.push(voter),
             None => {
-                translation.refuse(&list.origin, format_args!("has {}; expected ID@HOST:PORT", shown(item)))
+                translation.refuse(&list.origin, format_args!("has {}; expected ID@HOST:PORT", shown(item)));
             }
         }
     }
