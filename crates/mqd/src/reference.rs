@@ -6,7 +6,6 @@ use crate::cli::Cli;
 use crate::config::Config;
 use crate::config::declare::Key;
 use crate::config::environment::{PREFIX, variable};
-use crate::config::renamed::RENAMED;
 use crate::config::table::KEYS;
 use clap::Parser;
 use std::path::Path;
@@ -28,9 +27,6 @@ An unknown key or an invalid value prevents the broker from starting.
 
 A size is written as `\"64KiB\"`, `\"16MiB\"` or a number of bytes, and a duration as `\"30s\"` or `\"1h 30m\"`. A list is a
 TOML array, or a comma-separated string.
-
-The old name of a renamed key is still accepted in the file and in the environment, with a warning. Setting both names
-in the same place is an error.
 ";
 
 fn page() -> String {
@@ -61,8 +57,6 @@ fn entry(key: &Key) -> String {
     let cli = Cli::parse_from(["mqd"]);
     let flags = cli.serve.settings().into_iter().filter(|(_, name, _)| *name == key.name);
     facts.extend(flags.map(|(flag, ..)| format!("- Flag: `{flag}`")));
-    let old_names = RENAMED.iter().filter(|renamed| renamed.new == key.name).map(|renamed| renamed.old);
-    facts.extend(old_names.map(|old| format!("- Old name: `{old}`, `{}`", variable(PREFIX, old))));
     format!("\n### `{}`\n\n{}\n\n{}\n", key.name, escaped(&key.meaning()), facts.join("\n"))
 }
 

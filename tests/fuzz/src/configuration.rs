@@ -65,7 +65,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
         "grpc.listen = 7\nbroker = 1\n[limit]\n[broker.id]\nx = 1.5\n",
         "[broker]\nrack = 'a \"b\" é'\ndata_dir = \"\"\"a\\tb\\\\c\"\"\"\nid = 0x7\n",
         "[limits]\npositions_max = 7\nanswer_bytes_max = \"1MiB\"\n",
-        "[limits]\npositions_max = 7\nfollowed_partitions_max = 8\n",
         "[http]\nallowed_origins = ['HTTP://[0::1]:80/', 'https://a.example:1']\nhosts = '*.A.example, b.'\n",
         "a.b.c.d = [{x = 1}, 1979-05-27]\n",
         "[log]\nsegment_bytes = 1048576\npreallocate_bytes = \"1GiB\"\n",

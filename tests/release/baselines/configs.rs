@@ -1,5 +1,5 @@
-//! The config keys of brokers, topics and queues. A fact is a key with a value that is accepted, so a former name holds
-//! as long as it is an alias, and a bound as long as it is only widened.
+//! The config keys of brokers, topics and queues. A fact is a key with a value that is accepted, so a bound holds
+//! as long as it is only widened.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};

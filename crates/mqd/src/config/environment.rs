@@ -2,7 +2,6 @@
 
 use super::key::RawValue;
 use super::message::{did_you_mean, shown};
-use super::renamed::RENAMED;
 use super::table::KEYS;
 use super::{Setting, Source, suggest};
 use std::ffi::OsString;
@@ -36,8 +35,7 @@ pub(super) fn read(
             }));
             continue;
         };
-        let mut keys = KEYS.iter().map(|key| key.name).chain(RENAMED.iter().map(|renamed| renamed.old));
-        let Some(key) = keys.find(|key| variable(prefix, key) == name) else {
+        let Some(key) = KEYS.iter().map(|key| key.name).find(|key| variable(prefix, key) == name) else {
             let near = suggest::nearest(&name, variables(prefix));
             problems.push(format!("unknown environment variable {}{}", shown(&name), did_you_mean(&near)));
             continue;
@@ -54,7 +52,7 @@ pub(super) fn read(
     settings
 }
 
-/// The variables of all keys, under their present names.
+/// The variables of all keys.
 fn variables(prefix: &str) -> impl Iterator<Item = String> {
     KEYS.iter().map(move |key| variable(prefix, key.name))
 }

@@ -17,7 +17,6 @@ mod log_level;
 pub(crate) mod markers;
 mod message;
 mod print;
-pub(crate) mod renamed;
 mod setting;
 mod suggest;
 pub(crate) mod table;
@@ -89,7 +88,6 @@ pub(crate) fn load(
         settings.extend(raw.map(|raw| Setting { key: key.to_owned(), raw, source: Source::Flag(flag) }));
     }
     settings.sort_by_key(|setting| !matches!(setting.source, Source::ImageDefault(_)));
-    renamed::check(&settings, &mut problems, &mut warnings);
     let mut loaded = LoadedConfig {
         config: Config::default(),
         sources: BTreeMap::new(),
@@ -127,9 +125,7 @@ pub(crate) fn load(
 impl LoadedConfig {
     fn set(&mut self, setting: Setting) -> Result<(), String> {
         let Setting { key: name, raw, source } = setting;
-        let renamed = renamed::find(&name);
-        let present_name = renamed.map_or(name.as_str(), |renamed| renamed.new);
-        let Some(key) = KEYS.iter().find(|key| key.name == present_name) else {
+        let Some(key) = KEYS.iter().find(|key| key.name == name) else {
             if table::is_section(&name) {
                 return Err(format!(
                     "{source}: \"{name}\" is a section; write [{name}] on a line of its own, and its keys below"
@@ -142,14 +138,13 @@ impl LoadedConfig {
             ));
         };
         if !key.field.set(&mut self.config, &raw) {
-            let written = renamed.map_or(key.name, |renamed| renamed.old);
             let expected = key.field.expects();
             let value = if SECRET_KEYS.contains(&key.name) {
                 "not valid".to_owned()
             } else {
                 shown(&raw.to_string())
             };
-            return Err(format!("{source}: {written} is {value}; expected {expected}"));
+            return Err(format!("{source}: {name} is {value}; expected {expected}"));
         }
         self.sources.insert(key.name, source);
         Ok(())

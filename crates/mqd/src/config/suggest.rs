@@ -11,7 +11,9 @@ pub(super) fn nearest(word: &str, known: impl IntoIterator<Item = String>) -> Op
     if word.len() > WORD_BYTES_MAX {
         return None;
     }
-    let distance = |known: &str| strsim::damerau_levenshtein(&word.to_lowercase(), &known.to_lowercase());
+    // Keys that 0.15 accepted have these words, and are too far from their replacements to look like a typo.
+    let meant = word.to_lowercase().replace("answer", "response").replace("positions", "followed_partitions");
+    let distance = |known: &str| strsim::damerau_levenshtein(&meant, &known.to_lowercase());
     // One mistake per three letters is a typo; with more it is another word.
     let mistakes_max_count = (word.chars().count() / 3).max(1);
     let near = known.into_iter().map(|known| (distance(&known), known));

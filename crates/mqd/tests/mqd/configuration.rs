@@ -371,3 +371,33 @@ fn the_examples_in_a_refusal_are_valid_for_its_key() {
         }
     }
 }
+
+#[test]
+fn a_configured_catch_up_rate_remains_a_limit_unless_adaptation_is_requested() {
+    let throttled = || ConfigRun::print().file("peer.catch_up_bytes_per_second = \"32MiB\"");
+    for (run, expected) in [
+        (ConfigRun::print(), "= true"),
+        (throttled(), "= false"),
+        (throttled().env("MQ__PEER__CATCH_UP_ADAPTIVE", "true"), "= true"),
+    ] {
+        let printed = run.accepted();
+        assert!(line(&printed, "peer", "catch_up_adaptive").contains(expected), "{printed}");
+    }
+}
+
+#[test]
+fn a_removed_key_is_refused_with_its_replacement() {
+    for (removed, replacement) in [
+        ("answer_bytes_max", "response_bytes_max"),
+        ("answers_unread_max", "responses_unread_max"),
+        ("positions_max", "followed_partitions_max"),
+        ("answers_bytes_max", "responses_bytes_max"),
+    ] {
+        let said = ConfigRun::check().file(&format!("limits.{removed} = 7")).refused();
+        assert!(said.contains(&format!("limits.{replacement}")), "{said}");
+
+        let variable = |key: &str| format!("MQ__LIMITS__{}", key.to_uppercase());
+        let said = ConfigRun::check().env(&variable(removed), "7").refused();
+        assert!(said.contains(&variable(replacement)), "{said}");
+    }
+}

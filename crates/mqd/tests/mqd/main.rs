@@ -9,7 +9,6 @@ mod drop_in;
 mod image;
 mod launch;
 mod memory;
-mod old_configs;
 mod open_files;
 mod pauses;
 mod peer_port;
