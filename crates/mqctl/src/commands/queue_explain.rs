@@ -1,7 +1,6 @@
 //! `mqctl explain queue`: why nothing is delivered, who holds what, and which records pin the log.
 
-use mq_client::v1::{ErrorReason, ExplainHeldBackRequest, PeekRequest, QueuedRecord, Severity};
-use mq_types::FindingCode;
+use mq_client::v1::{ErrorReason, PeekRequest, QueuedRecord};
 use mq_types::printable::printable;
 
 use super::{
@@ -19,17 +18,10 @@ use crate::{
 };
 
 pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
-    let described = find_described(session, &args).await?;
-    let mut all =
-        Vec::from_iter(mq_notation::queue_findings::of_queue(&described).into_iter().map(Finding::from));
-    let found = Description::from(described);
+    let found = Description::from(find_described(session, &args).await?);
     let (topic, group) = (&found.summary.topic, &found.summary.group);
-    // Brokers of older versions do not know this call.
-    let request = ExplainHeldBackRequest { topic: topic.clone(), ..Default::default() };
-    let held_back = session.wait_for(session.client.explain_held_back(request)).await.unwrap_or_default();
-    all.extend(held_back.into_iter().map(Finding::from));
-    all.extend(recent_discards(session, topic, group).await);
-    all.sort_by_key(|finding| finding.severity != "error");
+    let findings = session.call(session.client.explain_queue(topic, group)).await?;
+    let all = Vec::from_iter(findings.into_iter().map(Finding::from));
     let healthy = found.summary.unavailable_partition_count == 0
         && all.iter().all(|finding| finding.severity != "error");
     let health = Health { healthy, findings: all };
@@ -50,13 +42,6 @@ pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exi
         parts.join("\n\n")
     })?;
     Ok(if explained.health.healthy { Exit::Ok } else { Exit::Unhealthy })
-}
-
-/// The notes with the offsets of recent discards, which a description lacks. Brokers of older versions have none.
-async fn recent_discards(session: &Session, topic: &str, group: &str) -> Vec<Finding> {
-    let mut findings = session.wait_for(session.client.explain_queue(topic, group)).await.unwrap_or_default();
-    findings.retain(|it| it.code == FindingCode::DiscardedRecords.name() && it.severity() == Severity::Info);
-    findings.into_iter().map(Finding::from).collect()
 }
 
 /// The oldest record that is not settled in each partition; none if the user may not read them.
