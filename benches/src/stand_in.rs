@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -27,8 +28,6 @@ const BULK_WAITING_MAX_COUNT: usize = 2;
 const BATCH_BYTES: usize = 256 << 10;
 /// The number of batches in a response, which together have 1 MiB.
 const ANSWER_BATCHES: u32 = 4;
-
-type Answers<T> = ReceiverStream<Result<T, Status>>;
 
 /// Serves until the benchmark ends. The response to any request of the benchmark is the address of the server.
 ///
@@ -53,8 +52,6 @@ struct StandIn;
 
 #[tonic::async_trait]
 impl ProducerService for StandIn {
-    type ProduceStreamStream = Answers<v1::ProduceStreamResponse>;
-
     async fn produce(
         &self,
         request: Request<v1::ProduceRequest>,
@@ -66,7 +63,7 @@ impl ProducerService for StandIn {
     async fn produce_stream(
         &self,
         requests: Request<Streaming<v1::ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::ProduceStreamResponse>>, Status> {
         let mut requests = requests.into_inner();
         let (answers, receiver) = mpsc::channel(ANSWERS_WAITING_MAX_COUNT);
         tokio::spawn(async move {
@@ -78,75 +75,36 @@ impl ProducerService for StandIn {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
-    }
-
-    type WatchUnresolvedStream = tokio_stream::Empty<Result<v1::WatchUnresolvedResponse, Status>>;
-
-    async fn recall(&self, _: Request<v1::RecallRequest>) -> Result<Response<v1::RecallResponse>, Status> {
-        Err(not_measured())
-    }
-
-    async fn prepare(&self, _: Request<v1::PrepareRequest>) -> Result<Response<v1::PrepareResponse>, Status> {
-        Err(not_measured())
-    }
-
-    async fn resolve(&self, _: Request<v1::ResolveRequest>) -> Result<Response<v1::ResolveResponse>, Status> {
-        Err(not_measured())
-    }
-
-    async fn watch_unresolved(
-        &self,
-        _: Request<v1::WatchUnresolvedRequest>,
-    ) -> Result<Response<Self::WatchUnresolvedStream>, Status> {
-        Err(not_measured())
-    }
-
-    async fn init_producer(
-        &self,
-        _: Request<v1::InitProducerRequest>,
-    ) -> Result<Response<v1::InitProducerResponse>, Status> {
-        Err(not_measured())
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 
 #[tonic::async_trait]
 impl ConsumerService for StandIn {
-    type ReadStream = Answers<v1::ReadResponse>;
-    type FetchStreamStream = Answers<v1::FetchStreamResponse>;
-
-    async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+    async fn read(
+        &self,
+        _: Request<v1::ReadRequest>,
+    ) -> Result<Response<BoxStream<v1::ReadResponse>>, Status> {
         let records = payload::records(ANSWER_BATCHES * payload::records_in(BATCH_BYTES));
         let (answers, receiver) = mpsc::channel(BULK_WAITING_MAX_COUNT);
         tokio::spawn(async move {
             let answer = v1::ReadResponse { records, ..Default::default() };
             while answers.send(Ok(answer.clone())).await.is_ok() {}
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
-    }
-
-    async fn fetch(&self, _: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
-        Err(not_measured())
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
     async fn fetch_stream(
         &self,
         requests: Request<Streaming<v1::FetchStreamRequest>>,
-    ) -> Result<Response<Self::FetchStreamStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::FetchStreamResponse>>, Status> {
         let (answers, receiver) = mpsc::channel(BULK_WAITING_MAX_COUNT);
         tokio::spawn(async move {
             if let Err(ended) = push(requests.into_inner(), &answers).await {
                 let _ = answers.send(Err(ended)).await;
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
-    }
-
-    async fn list_offsets(
-        &self,
-        _: Request<v1::ListOffsetsRequest>,
-    ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
-        Err(not_measured())
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 

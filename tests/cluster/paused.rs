@@ -129,10 +129,12 @@ async fn send_by_grpc(host: &Host, value: &'static str) -> [RawClient; 4] {
     let plain =
         v1::ProduceRequest { topic: "orders".to_owned(), records: records.clone(), ..Default::default() };
     let streamed = v1::ProduceStreamRequest { request: Some(plain.clone()), ..Default::default() };
-    let mut once = v1::ProduceOnceRequest::default();
-    once.topic = "orders".to_owned();
-    once.idempotency_key = format!("the-key-of-the-{value}-client");
-    once.records = records;
+    let once = v1::ProduceOnceRequest {
+        topic: "orders".to_owned(),
+        idempotency_key: format!("the-key-of-the-{value}-client"),
+        records,
+        ..Default::default()
+    };
     let messages = vec![wire::Message {
         topic: Some(wire::Resource { name: "orders".to_owned(), ..Default::default() }),
         body: value.into(),

@@ -9,15 +9,27 @@ use mq_benches::client::connect;
 use mq_benches::cluster::{Cluster, WAIT_LIMIT};
 use mq_benches::report::Entry;
 use mq_proto::v1;
+use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use tonic::transport::Channel;
 
 /// How many steps a coordinator keeps for each partition.
 const STEPS_PER_PARTITION: usize = 100;
 const PAGE_STEPS: usize = 100;
 /// Members send no heartbeats, and must last until they are removed.
 const SESSION_TIMEOUT_MS: i32 = 600_000;
+
+/// A static member keeps its place after this, and any other member is gone.
+async fn join_and_leave(client: &mut GroupServiceClient<Channel>, subscribe: v1::Subscribe) -> Result<()> {
+    let leave = v1::Leave { coming_back: !subscribe.instance_id.is_empty() };
+    let actions = [Action::Subscribe(subscribe), Action::Leave(leave)];
+    let requests = actions.map(|action| v1::ConsumeRequest { action: Some(action) });
+    let mut responses = client.consume(tokio_stream::iter(requests)).await?.into_inner();
+    while responses.message().await?.is_some() {}
+    Ok(())
+}
 
 pub(super) fn pattern(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let size = Size { usual: 50, unit: "bytes of a pattern", target: LINEAR };
@@ -26,22 +38,9 @@ pub(super) fn pattern(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
     compare(run, broker, entry, &size, |size_bytes| {
         let mut client = GroupServiceClient::new(runtime.block_on(connect(broker.grpc))?);
         let topic_pattern = "[ab]*c[ab]".repeat(size_bytes / 10);
-        let join = v1::GroupHeartbeatRequest {
-            group: size_bytes.to_string(),
-            member_id: "member".to_owned(),
-            subscription: Some(v1::Subscription { topic_pattern, ..Default::default() }),
-            ..Default::default()
-        };
+        let subscribe = v1::Subscribe { group: size_bytes.to_string(), topic_pattern, ..Default::default() };
         Ok(move || {
-            let member_epoch =
-                runtime.block_on(client.group_heartbeat(join.clone()))?.into_inner().member_epoch;
-            let leave = v1::GroupHeartbeatRequest {
-                member_epoch,
-                subscription: None,
-                leave: Some(Default::default()),
-                ..join.clone()
-            };
-            runtime.block_on(client.group_heartbeat(leave))?;
+            runtime.block_on(join_and_leave(&mut client, subscribe.clone()))?;
             anyhow::Ok(1)
         })
     })
@@ -80,16 +79,15 @@ pub(super) fn members(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         Ok(move || {
             let ids = (0..count).map(|number| (count.to_string(), number.to_string()));
             for (group, member_id) in ids.clone() {
-                let subscription =
-                    Some(v1::Subscription { topics: vec![TOPIC.to_owned()], ..Default::default() });
-                let join = v1::GroupHeartbeatRequest {
+                let subscribe = v1::Subscribe {
                     group,
+                    topics: vec![TOPIC.to_owned()],
+                    instance_id: member_id.clone(),
                     member_id,
-                    subscription,
                     session_timeout_ms: SESSION_TIMEOUT_MS,
                     ..Default::default()
                 };
-                runtime.block_on(client.group_heartbeat(join))?;
+                runtime.block_on(join_and_leave(&mut client, subscribe))?;
             }
             for (group, member_id) in ids {
                 let remove = v1::RemoveMemberRequest { group, member_id, validate_only: false };

@@ -107,9 +107,8 @@ async fn produce_once(
     plain: v1::ProduceRequest,
     load: &Load,
 ) -> Result<Latencies> {
-    let mut request = v1::ProduceOnceRequest::default();
-    request.topic = plain.topic;
-    request.records = plain.records;
+    let mut request =
+        v1::ProduceOnceRequest { topic: plain.topic, records: plain.records, ..Default::default() };
     request.partitions.extend(plain.partition);
 
     let mut latencies = Latencies::default();

@@ -116,7 +116,6 @@ impl Channel {
             label: requested.tag.clone(),
             priority: priority(&queue, arguments),
             is_auto_ack: requested.no_ack,
-            keeps_locks: false,
             worker: None,
             shared_credit: (!requested.no_ack).then(|| self.shared_credit.clone()),
         };

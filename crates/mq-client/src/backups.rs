@@ -1,6 +1,7 @@
 //! The calls that take and restore backups.
 
 use crate::connection::Connection;
+use crate::error::refusal;
 use crate::{Client, ClientError, v1};
 use tonic::Streaming;
 
@@ -63,16 +64,14 @@ impl Client {
         &self,
         request: v1::RestoreBackupRequest,
     ) -> Result<v1::RestoreBackupResponse, ClientError> {
-        self.call(request, rpc!(backup.restore_backup)).await
-    }
-
-    /// The same as [`Client::restore_backup`], but goes on without the records that are damaged or lacking.
-    pub async fn salvage_backup(
-        &self,
-        request: v1::RestoreBackupRequest,
-    ) -> Result<v1::RestoreBackupResponse, ClientError> {
-        let request = v1::SalvageBackupRequest { restore: Some(request) };
-        Ok(self.call(request, rpc!(backup.salvage_backup)).await?.restore.unwrap_or_default())
+        let skip_damaged = request.skip_damaged;
+        let response = self.call(request, rpc!(backup.restore_backup)).await?;
+        if skip_damaged && !response.skips_damaged {
+            let message = "the broker runs 0.15 and has ignored skip_damaged, so a restore stops at the first damage; \
+                           upgrade the broker, or use mqctl 0.15";
+            return Err(refusal(v1::ErrorReason::Unimplemented, message.to_owned()));
+        }
+        Ok(response)
     }
 
     /// Lists what the restore that is under way, or else the last one, has gone on without.

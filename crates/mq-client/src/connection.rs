@@ -133,7 +133,7 @@ impl Connection {
             channel: endpoint.connect_lazy(),
             endpoint,
             identity: Identity { client_id, credentials: options.credentials.clone() },
-            response_bytes_max: options.response_bytes_max(),
+            response_bytes_max: options.response_bytes_max,
             request_timeout: options.request_timeout,
         })))
     }

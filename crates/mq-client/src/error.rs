@@ -111,6 +111,11 @@ pub enum ClientError {
     },
 }
 
+/// An error that the client raises itself, in the form of a broker's refusal.
+pub(crate) fn refusal(reason: ErrorReason, message: String) -> ClientError {
+    ClientError::Refused(Box::new(Failure { reason, message, ..Failure::default() }))
+}
+
 /// A failed attempt to connect to an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
@@ -159,12 +164,6 @@ impl ClientError {
             ClientError::DeliveryTimedOut { .. } => "DELIVERY_TIMED_OUT",
             ClientError::UnexpectedAnswer { .. } => "UNEXPECTED_ANSWER",
         }
-    }
-
-    /// The former name of [`ClientError::name`].
-    #[deprecated(note = "use `name`")]
-    pub fn word(&self) -> &'static str {
-        self.name()
     }
 
     /// The broker's reason with its details, if the broker refused the request.

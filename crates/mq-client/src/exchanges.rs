@@ -150,17 +150,11 @@ impl Client {
         &self,
         request: v1::ImportDefinitionsRequest,
     ) -> Result<v1::ImportDefinitionsResponse, ClientError> {
-        self.query(request, rpc!(exchange.import_definitions)).await
-    }
-
-    /// Like [`Client::import_definitions`], but merges users with existing users of the same name, and attaches queues to
-    /// existing topics.
-    pub async fn import_definitions_allowing_collisions(
-        &self,
-        request: v1::ImportDefinitionsRequest,
-    ) -> Result<v1::ImportDefinitionsResponse, ClientError> {
         self.query(request, |broker, mut request| async move {
-            request.metadata_mut().insert("mq-allow-collisions", MetadataValue::from_static("true"));
+            // During a rolling upgrade, a broker of version 0.15 reads only the header.
+            if request.get_ref().allow_collisions {
+                request.metadata_mut().insert("mq-allow-collisions", MetadataValue::from_static("true"));
+            }
             broker.exchange().import_definitions(request).await
         })
         .await

@@ -78,8 +78,7 @@ impl Client {
         }
 
         let write = by_topic(writes).pop().unwrap_or_default();
-        let mut request = v1::ProduceOnceRequest::default();
-        request.idempotency_key = options.key();
+        let mut request = v1::ProduceOnceRequest { idempotency_key: options.key(), ..Default::default() };
         topic.clone_into(&mut request.topic);
         request.records = write.records;
         request.partitions = write.partitions;
@@ -101,11 +100,12 @@ impl Client {
         writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
         options: KeyedOptions,
     ) -> Result<Stored, ClientError> {
-        let mut request = v1::ProduceAtomicRequest::default();
-        request.idempotency_key = options.key();
-        request.writes = by_topic(writes);
-        request.commit = options.commit;
-        request.compression = options.compression.into();
+        let request = v1::ProduceAtomicRequest {
+            idempotency_key: options.key(),
+            writes: by_topic(writes),
+            commit: options.commit,
+            compression: options.compression.into(),
+        };
 
         let response = self.repeat(request, rpc!(producer.produce_atomic)).await?;
         Ok(Stored {

@@ -29,9 +29,6 @@ pub struct Options {
     /// The largest response that is accepted, in bytes. Responses are larger than 4 MiB only for a single larger record
     /// or batch.
     pub response_bytes_max: usize,
-    /// The former name of `response_bytes_max`, which wins if both differ from the default.
-    #[deprecated(note = "use `response_bytes_max`")]
-    pub answer_bytes_max: usize,
     /// The largest HTTP/2 frame that the client receives, in bytes. HTTP/2's default of 16 KiB halves the throughput.
     pub frame_bytes_max: u32,
     /// HTTP/2 flow-control window of one stream, in bytes.
@@ -45,18 +42,6 @@ pub struct Options {
     pub metadata_refresh_interval: Duration,
 }
 
-#[expect(deprecated, reason = "the former name stays in force")]
-impl Options {
-    /// The largest response that is accepted, under whichever name it was set.
-    pub(crate) fn response_bytes_max(&self) -> usize {
-        match self.response_bytes_max {
-            RESPONSE_BYTES_MAX_DEFAULT => self.answer_bytes_max,
-            chosen => chosen,
-        }
-    }
-}
-
-#[expect(deprecated, reason = "the former name needs its default too")]
 impl Default for Options {
     fn default() -> Self {
         Options {
@@ -67,7 +52,6 @@ impl Default for Options {
             request_timeout: Duration::from_secs(30),
             silence_timeout: Duration::from_secs(2),
             response_bytes_max: RESPONSE_BYTES_MAX_DEFAULT,
-            answer_bytes_max: RESPONSE_BYTES_MAX_DEFAULT,
             frame_bytes_max: 256 << 10,
             stream_window_bytes: 16 << 20,
             connection_window_bytes: 32 << 20,

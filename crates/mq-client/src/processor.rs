@@ -55,7 +55,7 @@ impl Client {
 
 impl Processor {
     /// Asks for at most `records_max` records at a time. The broker holds a smaller batch back for up to `wait_max`, which
-    /// may be 30 seconds at most. Brokers before version 0.14 choose the size themselves.
+    /// may be 30 seconds at most.
     ///
     /// # Panics
     /// If `records_max` is zero, or the processor has joined its group.

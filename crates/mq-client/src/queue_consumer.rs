@@ -5,7 +5,6 @@
 
 mod acks;
 mod batch_size;
-mod fallback;
 mod state;
 mod stream;
 mod taken;
@@ -14,11 +13,14 @@ mod task;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mq_proto::v1::{Ack, AckAction, AckResult, LockedRecords};
+use mq_proto::v1::{Ack, AckAction, AckResult, ErrorReason, LockedRecords};
 use tokio::time::{Instant, timeout};
 
 use self::{state::State, stream::Stream, task::Task};
-use crate::{client::Client, error::ClientError};
+use crate::{
+    client::Client,
+    error::{ClientError, refusal},
+};
 
 /// How long a closing consumer tries to reach a broker only to return records, whose locks expire otherwise.
 const RETURN_WAIT: Duration = Duration::from_secs(3);
@@ -38,8 +40,7 @@ pub struct QueueOptions {
     /// The broker also ends the stream of a process that is frozen for this long, but at least 3 s.
     pub lock: Duration,
     /// For how long a record stays locked after the application has taken it, or `lock` if that is set and longer. Then
-    /// the application counts as hung, and the attempt fails. Zero: the application renews its locks itself, and the
-    /// consumer has no session.
+    /// the application counts as hung, and the attempt fails. It must not be zero.
     pub hold_max: Duration,
     /// How long the consumer tries to open a stream, at first and after its connection was lost.
     pub reconnect_timeout: Duration,
@@ -86,8 +87,6 @@ pub enum QueueEvent {
 /// When its stream is interrupted, the consumer resumes its session on any broker. It keeps the records that the
 /// application has taken, and no attempt is counted for the others. If the session is not resumed within 10 s, for example
 /// because the process was killed, all its records come again. Dropping the consumer ends the session in the background.
-///
-/// Brokers before 0.15 have no sessions. They keep the locks only through a clean shutdown, from cluster level 14 on.
 #[derive(Debug)]
 pub struct QueueConsumer {
     client: Client,
@@ -116,6 +115,12 @@ impl Client {
         options: QueueOptions,
         locks: Locks,
     ) -> Result<QueueConsumer, ClientError> {
+        if options.hold_max.is_zero() {
+            let message = "hold_max is zero; set it to the time for which a record stays locked, and extend that with \
+                           QueueConsumer::acknowledge and AckAction::Renew";
+            return Err(refusal(ErrorReason::InvalidRequest, message.to_owned()));
+        }
+
         let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         let stream = Stream::new(self.clone(), group, topics, &options, locks);
         let task = Task::spawn(stream, State::new(options));

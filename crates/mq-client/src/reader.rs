@@ -249,12 +249,6 @@ impl Reader {
         self.partitions.get(&(topic.to_owned(), partition))?.next_offset
     }
 
-    /// The former name of [`Reader::next_offset`].
-    #[deprecated(note = "use `next_offset`")]
-    pub fn position(&self, topic: &str, partition: i32) -> Option<i64> {
-        self.next_offset(topic, partition)
-    }
-
     /// Sets where to begin in these partitions. Times and anchors are converted to offsets. Returns the partitions'
     /// keys.
     async fn set_starts(

@@ -51,14 +51,14 @@ pub(crate) struct Call {
     pub(crate) flags: Flags,
 }
 
-/// Options that travel as request headers, because the messages of their calls were released and cannot gain fields.
+/// Options that travel as request headers. A new option is a field of its request instead.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Flags {
-    /// The locks of Pull and StreamingPull outlast a restart.
+    /// The locks of Pull outlast a restart.
     pub(crate) keeps_locks: bool,
     /// The member of a Consume stream leaves its group when the stream breaks.
     pub(crate) leaves_on_disconnect: bool,
-    /// An import may merge users with their namesakes, and attach queues to existing topics.
+    /// `ImportDefinitionsRequest.allow_collisions`, as mqctl 0.15 sends it.
     pub(crate) allows_collisions: bool,
     /// A Consume or Receive stream fails if the member that it names is no longer in its group.
     pub(crate) resumes_member: bool,

@@ -49,8 +49,7 @@ impl Keyed {
         topic: String,
         lines: Vec<Line>,
     ) -> Result<Places, Refusal> {
-        let mut write = v1::TopicRecords::default();
-        write.topic = topic;
+        let mut write = v1::TopicRecords { topic, ..Default::default() };
         if lines.iter().any(|line| line.partition.is_some()) {
             write.partitions = lines.iter().map(|line| line.partition.unwrap_or(-1)).collect();
         }
@@ -58,18 +57,19 @@ impl Keyed {
 
         let mut client = ProducerServiceClient::new(services.clone()).max_decoding_message_size(usize::MAX);
         if self.is_atomic {
-            let mut request = v1::ProduceAtomicRequest::default();
-            request.idempotency_key = self.key;
+            let mut request = v1::ProduceAtomicRequest { idempotency_key: self.key, ..Default::default() };
             request.writes.push(write);
             let response = client.produce_atomic(request).await?.into_inner();
             return Ok(Places::new(response.partitions, response.offsets, response.is_repeat));
         }
 
-        let mut request = v1::ProduceOnceRequest::default();
-        request.idempotency_key = self.key;
-        request.topic = write.topic;
-        request.records = write.records;
-        request.partitions = write.partitions;
+        let request = v1::ProduceOnceRequest {
+            idempotency_key: self.key,
+            topic: write.topic,
+            records: write.records,
+            partitions: write.partitions,
+            ..Default::default()
+        };
         let response = client.produce_once(request).await?.into_inner();
         Ok(Places::new(response.partitions, response.offsets, response.is_repeat))
     }

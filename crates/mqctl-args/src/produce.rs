@@ -93,6 +93,6 @@ pub enum Acks {
     #[value(alias = "1")]
     Leader,
     /// When synced to disk on a majority of replicas (Kafka's acks=all)
-    #[value(aliases = ["all", "-1", "quorum"])]
+    #[value(aliases = ["all", "-1"])]
     Majority,
 }

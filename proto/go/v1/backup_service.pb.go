@@ -925,11 +925,13 @@ func (*DeleteBackupResponse) Descriptor() ([]byte, []int) {
 }
 
 type RestoreBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Selector      *BackupSelector        `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
-	Topic         string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`                    // empty: all topics, groups, users, rules, quotas and exchanges
-	NewName       string                 `protobuf:"bytes,3,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"` // empty: the topic keeps its name
-	ValidateOnly  bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Selector     *BackupSelector        `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
+	Topic        string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`                    // empty: all topics, groups, users, rules, quotas and exchanges
+	NewName      string                 `protobuf:"bytes,3,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"` // empty: the topic keeps its name
+	ValidateOnly bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Continue without the records that are damaged in the store or that the backup lacks. ListRestoreGaps names them.
+	SkipDamaged   bool `protobuf:"varint,5,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -992,11 +994,19 @@ func (x *RestoreBackupRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *RestoreBackupRequest) GetSkipDamaged() bool {
+	if x != nil {
+		return x.SkipDamaged
+	}
+	return false
+}
+
 type RestoreBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RestoreId     string                 `protobuf:"bytes,1,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
 	Backup        *Backup                `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"` // the counts and the size are those of what is restored
 	UserCount     int32                  `protobuf:"varint,3,opt,name=user_count,json=userCount,proto3" json:"user_count,omitempty"`
+	SkipsDamaged  bool                   `protobuf:"varint,4,opt,name=skips_damaged,json=skipsDamaged,proto3" json:"skips_damaged,omitempty"` // repeats skip_damaged, unless the broker runs 0.15 and has ignored that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1052,92 +1062,11 @@ func (x *RestoreBackupResponse) GetUserCount() int32 {
 	return 0
 }
 
-type SalvageBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Restore       *RestoreBackupRequest  `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *SalvageBackupRequest) Reset() {
-	*x = SalvageBackupRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SalvageBackupRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SalvageBackupRequest) ProtoMessage() {}
-
-func (x *SalvageBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[17]
+func (x *RestoreBackupResponse) GetSkipsDamaged() bool {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
+		return x.SkipsDamaged
 	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SalvageBackupRequest.ProtoReflect.Descriptor instead.
-func (*SalvageBackupRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *SalvageBackupRequest) GetRestore() *RestoreBackupRequest {
-	if x != nil {
-		return x.Restore
-	}
-	return nil
-}
-
-type SalvageBackupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Restore       *RestoreBackupResponse `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *SalvageBackupResponse) Reset() {
-	*x = SalvageBackupResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[18]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SalvageBackupResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SalvageBackupResponse) ProtoMessage() {}
-
-func (x *SalvageBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[18]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SalvageBackupResponse.ProtoReflect.Descriptor instead.
-func (*SalvageBackupResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{18}
-}
-
-func (x *SalvageBackupResponse) GetRestore() *RestoreBackupResponse {
-	if x != nil {
-		return x.Restore
-	}
-	return nil
+	return false
 }
 
 type ListRestoreGapsRequest struct {
@@ -1148,7 +1077,7 @@ type ListRestoreGapsRequest struct {
 
 func (x *ListRestoreGapsRequest) Reset() {
 	*x = ListRestoreGapsRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[19]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1089,7 @@ func (x *ListRestoreGapsRequest) String() string {
 func (*ListRestoreGapsRequest) ProtoMessage() {}
 
 func (x *ListRestoreGapsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[19]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1102,7 @@ func (x *ListRestoreGapsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRestoreGapsRequest.ProtoReflect.Descriptor instead.
 func (*ListRestoreGapsRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{19}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{17}
 }
 
 type ListRestoreGapsResponse struct {
@@ -1186,7 +1115,7 @@ type ListRestoreGapsResponse struct {
 
 func (x *ListRestoreGapsResponse) Reset() {
 	*x = ListRestoreGapsResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[20]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1127,7 @@ func (x *ListRestoreGapsResponse) String() string {
 func (*ListRestoreGapsResponse) ProtoMessage() {}
 
 func (x *ListRestoreGapsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[20]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1140,7 @@ func (x *ListRestoreGapsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRestoreGapsResponse.ProtoReflect.Descriptor instead.
 func (*ListRestoreGapsResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{20}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRestoreGapsResponse) GetRestoreId() string {
@@ -1241,7 +1170,7 @@ type RestoreGap struct {
 
 func (x *RestoreGap) Reset() {
 	*x = RestoreGap{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[21]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1182,7 @@ func (x *RestoreGap) String() string {
 func (*RestoreGap) ProtoMessage() {}
 
 func (x *RestoreGap) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[21]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1195,7 @@ func (x *RestoreGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGap.ProtoReflect.Descriptor instead.
 func (*RestoreGap) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{21}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreGap) GetTopic() string {
@@ -1306,7 +1235,7 @@ type CancelRestoreRequest struct {
 
 func (x *CancelRestoreRequest) Reset() {
 	*x = CancelRestoreRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[22]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1318,7 +1247,7 @@ func (x *CancelRestoreRequest) String() string {
 func (*CancelRestoreRequest) ProtoMessage() {}
 
 func (x *CancelRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[22]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1331,7 +1260,7 @@ func (x *CancelRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRestoreRequest.ProtoReflect.Descriptor instead.
 func (*CancelRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{22}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelRestoreRequest) GetValidateOnly() bool {
@@ -1349,7 +1278,7 @@ type CancelRestoreResponse struct {
 
 func (x *CancelRestoreResponse) Reset() {
 	*x = CancelRestoreResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[23]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1290,7 @@ func (x *CancelRestoreResponse) String() string {
 func (*CancelRestoreResponse) ProtoMessage() {}
 
 func (x *CancelRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[23]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1303,7 @@ func (x *CancelRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRestoreResponse.ProtoReflect.Descriptor instead.
 func (*CancelRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{21}
 }
 
 type ClaimStoreRequest struct {
@@ -1386,7 +1315,7 @@ type ClaimStoreRequest struct {
 
 func (x *ClaimStoreRequest) Reset() {
 	*x = ClaimStoreRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[24]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1327,7 @@ func (x *ClaimStoreRequest) String() string {
 func (*ClaimStoreRequest) ProtoMessage() {}
 
 func (x *ClaimStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[24]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1340,7 @@ func (x *ClaimStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStoreRequest.ProtoReflect.Descriptor instead.
 func (*ClaimStoreRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClaimStoreRequest) GetValidateOnly() bool {
@@ -1430,7 +1359,7 @@ type ClaimStoreResponse struct {
 
 func (x *ClaimStoreResponse) Reset() {
 	*x = ClaimStoreResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[25]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1371,7 @@ func (x *ClaimStoreResponse) String() string {
 func (*ClaimStoreResponse) ProtoMessage() {}
 
 func (x *ClaimStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[25]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1384,7 @@ func (x *ClaimStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStoreResponse.ProtoReflect.Descriptor instead.
 func (*ClaimStoreResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClaimStoreResponse) GetForeignClaimCount() int32 {
@@ -1474,7 +1403,7 @@ type ReplaceStoreRequest struct {
 
 func (x *ReplaceStoreRequest) Reset() {
 	*x = ReplaceStoreRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[26]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1415,7 @@ func (x *ReplaceStoreRequest) String() string {
 func (*ReplaceStoreRequest) ProtoMessage() {}
 
 func (x *ReplaceStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[26]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1428,7 @@ func (x *ReplaceStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceStoreRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceStoreRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceStoreRequest) GetValidateOnly() bool {
@@ -1519,7 +1448,7 @@ type ReplaceStoreResponse struct {
 
 func (x *ReplaceStoreResponse) Reset() {
 	*x = ReplaceStoreResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[27]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1460,7 @@ func (x *ReplaceStoreResponse) String() string {
 func (*ReplaceStoreResponse) ProtoMessage() {}
 
 func (x *ReplaceStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[27]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1473,7 @@ func (x *ReplaceStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceStoreResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceStoreResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{27}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReplaceStoreResponse) GetLostBackupCount() int32 {
@@ -1572,7 +1501,7 @@ type StartStandbyRequest struct {
 
 func (x *StartStandbyRequest) Reset() {
 	*x = StartStandbyRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[28]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1513,7 @@ func (x *StartStandbyRequest) String() string {
 func (*StartStandbyRequest) ProtoMessage() {}
 
 func (x *StartStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[28]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1526,7 @@ func (x *StartStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStandbyRequest.ProtoReflect.Descriptor instead.
 func (*StartStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{28}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StartStandbyRequest) GetArchiveId() string {
@@ -1631,7 +1560,7 @@ type StartStandbyResponse struct {
 
 func (x *StartStandbyResponse) Reset() {
 	*x = StartStandbyResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[29]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1572,7 @@ func (x *StartStandbyResponse) String() string {
 func (*StartStandbyResponse) ProtoMessage() {}
 
 func (x *StartStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[29]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1585,7 @@ func (x *StartStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStandbyResponse.ProtoReflect.Descriptor instead.
 func (*StartStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{29}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StartStandbyResponse) GetBackup() *Backup {
@@ -1685,7 +1614,7 @@ type StandbyBackup struct {
 
 func (x *StandbyBackup) Reset() {
 	*x = StandbyBackup{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[30]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1626,7 @@ func (x *StandbyBackup) String() string {
 func (*StandbyBackup) ProtoMessage() {}
 
 func (x *StandbyBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[30]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1639,7 @@ func (x *StandbyBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyBackup.ProtoReflect.Descriptor instead.
 func (*StandbyBackup) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{30}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StandbyBackup) GetNumber() int64 {
@@ -1742,7 +1671,7 @@ type DescribeStandbyRequest struct {
 
 func (x *DescribeStandbyRequest) Reset() {
 	*x = DescribeStandbyRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[31]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1683,7 @@ func (x *DescribeStandbyRequest) String() string {
 func (*DescribeStandbyRequest) ProtoMessage() {}
 
 func (x *DescribeStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[31]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1696,7 @@ func (x *DescribeStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStandbyRequest.ProtoReflect.Descriptor instead.
 func (*DescribeStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{31}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{29}
 }
 
 type DescribeStandbyResponse struct {
@@ -1793,7 +1722,7 @@ type DescribeStandbyResponse struct {
 
 func (x *DescribeStandbyResponse) Reset() {
 	*x = DescribeStandbyResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[32]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1734,7 @@ func (x *DescribeStandbyResponse) String() string {
 func (*DescribeStandbyResponse) ProtoMessage() {}
 
 func (x *DescribeStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[32]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1747,7 @@ func (x *DescribeStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStandbyResponse.ProtoReflect.Descriptor instead.
 func (*DescribeStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{32}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DescribeStandbyResponse) GetStandby() bool {
@@ -1939,7 +1868,7 @@ type PromoteStandbyRequest struct {
 
 func (x *PromoteStandbyRequest) Reset() {
 	*x = PromoteStandbyRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[33]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +1880,7 @@ func (x *PromoteStandbyRequest) String() string {
 func (*PromoteStandbyRequest) ProtoMessage() {}
 
 func (x *PromoteStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[33]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +1893,7 @@ func (x *PromoteStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteStandbyRequest.ProtoReflect.Descriptor instead.
 func (*PromoteStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{33}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PromoteStandbyRequest) GetMinBackupNumber() int64 {
@@ -2013,7 +1942,7 @@ type PromoteStandbyResponse struct {
 
 func (x *PromoteStandbyResponse) Reset() {
 	*x = PromoteStandbyResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[34]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +1954,7 @@ func (x *PromoteStandbyResponse) String() string {
 func (*PromoteStandbyResponse) ProtoMessage() {}
 
 func (x *PromoteStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[34]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +1967,7 @@ func (x *PromoteStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteStandbyResponse.ProtoReflect.Descriptor instead.
 func (*PromoteStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{34}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PromoteStandbyResponse) GetBackup() *StandbyBackup {
@@ -2073,7 +2002,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[35]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2014,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[35]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2027,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{35}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HandOverRequest) GetBackupName() string {
@@ -2130,7 +2059,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_mq_v1_backup_service_proto_msgTypes[36]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2071,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_backup_service_proto_msgTypes[36]
+	mi := &file_mq_v1_backup_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2084,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{36}
+	return file_mq_v1_backup_service_proto_rawDescGZIP(), []int{34}
 }
 
 var File_mq_v1_backup_service_proto protoreflect.FileDescriptor
@@ -2236,22 +2165,20 @@ const file_mq_v1_backup_service_proto_rawDesc = "" +
 	"\x13DeleteBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\x16\n" +
-	"\x14DeleteBackupResponse\"\x9f\x01\n" +
+	"\x14DeleteBackupResponse\"\xc2\x01\n" +
 	"\x14RestoreBackupRequest\x121\n" +
 	"\bselector\x18\x01 \x01(\v2\x15.mq.v1.BackupSelectorR\bselector\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x19\n" +
 	"\bnew_name\x18\x03 \x01(\tR\anewName\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"|\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12!\n" +
+	"\fskip_damaged\x18\x05 \x01(\bR\vskipDamaged\"\xa1\x01\n" +
 	"\x15RestoreBackupResponse\x12\x1d\n" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\tR\trestoreId\x12%\n" +
 	"\x06backup\x18\x02 \x01(\v2\r.mq.v1.BackupR\x06backup\x12\x1d\n" +
 	"\n" +
-	"user_count\x18\x03 \x01(\x05R\tuserCount\"M\n" +
-	"\x14SalvageBackupRequest\x125\n" +
-	"\arestore\x18\x01 \x01(\v2\x1b.mq.v1.RestoreBackupRequestR\arestore\"O\n" +
-	"\x15SalvageBackupResponse\x126\n" +
-	"\arestore\x18\x01 \x01(\v2\x1c.mq.v1.RestoreBackupResponseR\arestore\"\x18\n" +
+	"user_count\x18\x03 \x01(\x05R\tuserCount\x12#\n" +
+	"\rskips_damaged\x18\x04 \x01(\bR\fskipsDamaged\"\x18\n" +
 	"\x16ListRestoreGapsRequest\"_\n" +
 	"\x17ListRestoreGapsResponse\x12\x1d\n" +
 	"\n" +
@@ -2324,7 +2251,7 @@ const file_mq_v1_backup_service_proto_rawDesc = "" +
 	"backupName\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x12\n" +
-	"\x10HandOverResponse2\xbf\t\n" +
+	"\x10HandOverResponse2\xf3\b\n" +
 	"\rBackupService\x12P\n" +
 	"\x0fDescribeBackups\x12\x1d.mq.v1.DescribeBackupsRequest\x1a\x1e.mq.v1.DescribeBackupsResponse\x12G\n" +
 	"\fCreateBackup\x12\x1a.mq.v1.CreateBackupRequest\x1a\x1b.mq.v1.CreateBackupResponse\x12P\n" +
@@ -2332,8 +2259,7 @@ const file_mq_v1_backup_service_proto_rawDesc = "" +
 	"\vListBackups\x12\x19.mq.v1.ListBackupsRequest\x1a\x1a.mq.v1.ListBackupsResponse\x12I\n" +
 	"\fVerifyBackup\x12\x1a.mq.v1.VerifyBackupRequest\x1a\x1b.mq.v1.VerifyBackupResponse0\x01\x12G\n" +
 	"\fDeleteBackup\x12\x1a.mq.v1.DeleteBackupRequest\x1a\x1b.mq.v1.DeleteBackupResponse\x12J\n" +
-	"\rRestoreBackup\x12\x1b.mq.v1.RestoreBackupRequest\x1a\x1c.mq.v1.RestoreBackupResponse\x12J\n" +
-	"\rSalvageBackup\x12\x1b.mq.v1.SalvageBackupRequest\x1a\x1c.mq.v1.SalvageBackupResponse\x12P\n" +
+	"\rRestoreBackup\x12\x1b.mq.v1.RestoreBackupRequest\x1a\x1c.mq.v1.RestoreBackupResponse\x12P\n" +
 	"\x0fListRestoreGaps\x12\x1d.mq.v1.ListRestoreGapsRequest\x1a\x1e.mq.v1.ListRestoreGapsResponse\x12J\n" +
 	"\rCancelRestore\x12\x1b.mq.v1.CancelRestoreRequest\x1a\x1c.mq.v1.CancelRestoreResponse\x12A\n" +
 	"\n" +
@@ -2357,7 +2283,7 @@ func file_mq_v1_backup_service_proto_rawDescGZIP() []byte {
 	return file_mq_v1_backup_service_proto_rawDescData
 }
 
-var file_mq_v1_backup_service_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_mq_v1_backup_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_mq_v1_backup_service_proto_goTypes = []any{
 	(*Backup)(nil),                  // 0: mq.v1.Backup
 	(*BackupSelector)(nil),          // 1: mq.v1.BackupSelector
@@ -2376,26 +2302,24 @@ var file_mq_v1_backup_service_proto_goTypes = []any{
 	(*DeleteBackupResponse)(nil),    // 14: mq.v1.DeleteBackupResponse
 	(*RestoreBackupRequest)(nil),    // 15: mq.v1.RestoreBackupRequest
 	(*RestoreBackupResponse)(nil),   // 16: mq.v1.RestoreBackupResponse
-	(*SalvageBackupRequest)(nil),    // 17: mq.v1.SalvageBackupRequest
-	(*SalvageBackupResponse)(nil),   // 18: mq.v1.SalvageBackupResponse
-	(*ListRestoreGapsRequest)(nil),  // 19: mq.v1.ListRestoreGapsRequest
-	(*ListRestoreGapsResponse)(nil), // 20: mq.v1.ListRestoreGapsResponse
-	(*RestoreGap)(nil),              // 21: mq.v1.RestoreGap
-	(*CancelRestoreRequest)(nil),    // 22: mq.v1.CancelRestoreRequest
-	(*CancelRestoreResponse)(nil),   // 23: mq.v1.CancelRestoreResponse
-	(*ClaimStoreRequest)(nil),       // 24: mq.v1.ClaimStoreRequest
-	(*ClaimStoreResponse)(nil),      // 25: mq.v1.ClaimStoreResponse
-	(*ReplaceStoreRequest)(nil),     // 26: mq.v1.ReplaceStoreRequest
-	(*ReplaceStoreResponse)(nil),    // 27: mq.v1.ReplaceStoreResponse
-	(*StartStandbyRequest)(nil),     // 28: mq.v1.StartStandbyRequest
-	(*StartStandbyResponse)(nil),    // 29: mq.v1.StartStandbyResponse
-	(*StandbyBackup)(nil),           // 30: mq.v1.StandbyBackup
-	(*DescribeStandbyRequest)(nil),  // 31: mq.v1.DescribeStandbyRequest
-	(*DescribeStandbyResponse)(nil), // 32: mq.v1.DescribeStandbyResponse
-	(*PromoteStandbyRequest)(nil),   // 33: mq.v1.PromoteStandbyRequest
-	(*PromoteStandbyResponse)(nil),  // 34: mq.v1.PromoteStandbyResponse
-	(*HandOverRequest)(nil),         // 35: mq.v1.HandOverRequest
-	(*HandOverResponse)(nil),        // 36: mq.v1.HandOverResponse
+	(*ListRestoreGapsRequest)(nil),  // 17: mq.v1.ListRestoreGapsRequest
+	(*ListRestoreGapsResponse)(nil), // 18: mq.v1.ListRestoreGapsResponse
+	(*RestoreGap)(nil),              // 19: mq.v1.RestoreGap
+	(*CancelRestoreRequest)(nil),    // 20: mq.v1.CancelRestoreRequest
+	(*CancelRestoreResponse)(nil),   // 21: mq.v1.CancelRestoreResponse
+	(*ClaimStoreRequest)(nil),       // 22: mq.v1.ClaimStoreRequest
+	(*ClaimStoreResponse)(nil),      // 23: mq.v1.ClaimStoreResponse
+	(*ReplaceStoreRequest)(nil),     // 24: mq.v1.ReplaceStoreRequest
+	(*ReplaceStoreResponse)(nil),    // 25: mq.v1.ReplaceStoreResponse
+	(*StartStandbyRequest)(nil),     // 26: mq.v1.StartStandbyRequest
+	(*StartStandbyResponse)(nil),    // 27: mq.v1.StartStandbyResponse
+	(*StandbyBackup)(nil),           // 28: mq.v1.StandbyBackup
+	(*DescribeStandbyRequest)(nil),  // 29: mq.v1.DescribeStandbyRequest
+	(*DescribeStandbyResponse)(nil), // 30: mq.v1.DescribeStandbyResponse
+	(*PromoteStandbyRequest)(nil),   // 31: mq.v1.PromoteStandbyRequest
+	(*PromoteStandbyResponse)(nil),  // 32: mq.v1.PromoteStandbyResponse
+	(*HandOverRequest)(nil),         // 33: mq.v1.HandOverRequest
+	(*HandOverResponse)(nil),        // 34: mq.v1.HandOverResponse
 }
 var file_mq_v1_backup_service_proto_depIdxs = []int32{
 	2,  // 0: mq.v1.DescribeBackupsResponse.backup:type_name -> mq.v1.BackupWork
@@ -2405,52 +2329,48 @@ var file_mq_v1_backup_service_proto_depIdxs = []int32{
 	0,  // 4: mq.v1.VerifyBackupResponse.backup:type_name -> mq.v1.Backup
 	1,  // 5: mq.v1.RestoreBackupRequest.selector:type_name -> mq.v1.BackupSelector
 	0,  // 6: mq.v1.RestoreBackupResponse.backup:type_name -> mq.v1.Backup
-	15, // 7: mq.v1.SalvageBackupRequest.restore:type_name -> mq.v1.RestoreBackupRequest
-	16, // 8: mq.v1.SalvageBackupResponse.restore:type_name -> mq.v1.RestoreBackupResponse
-	21, // 9: mq.v1.ListRestoreGapsResponse.gaps:type_name -> mq.v1.RestoreGap
-	0,  // 10: mq.v1.StartStandbyResponse.backup:type_name -> mq.v1.Backup
-	30, // 11: mq.v1.DescribeStandbyResponse.applied:type_name -> mq.v1.StandbyBackup
-	30, // 12: mq.v1.DescribeStandbyResponse.applying:type_name -> mq.v1.StandbyBackup
-	2,  // 13: mq.v1.DescribeStandbyResponse.work:type_name -> mq.v1.BackupWork
-	30, // 14: mq.v1.DescribeStandbyResponse.promoted:type_name -> mq.v1.StandbyBackup
-	30, // 15: mq.v1.PromoteStandbyResponse.backup:type_name -> mq.v1.StandbyBackup
-	3,  // 16: mq.v1.BackupService.DescribeBackups:input_type -> mq.v1.DescribeBackupsRequest
-	5,  // 17: mq.v1.BackupService.CreateBackup:input_type -> mq.v1.CreateBackupRequest
-	7,  // 18: mq.v1.BackupService.ScheduleBackups:input_type -> mq.v1.ScheduleBackupsRequest
-	9,  // 19: mq.v1.BackupService.ListBackups:input_type -> mq.v1.ListBackupsRequest
-	11, // 20: mq.v1.BackupService.VerifyBackup:input_type -> mq.v1.VerifyBackupRequest
-	13, // 21: mq.v1.BackupService.DeleteBackup:input_type -> mq.v1.DeleteBackupRequest
-	15, // 22: mq.v1.BackupService.RestoreBackup:input_type -> mq.v1.RestoreBackupRequest
-	17, // 23: mq.v1.BackupService.SalvageBackup:input_type -> mq.v1.SalvageBackupRequest
-	19, // 24: mq.v1.BackupService.ListRestoreGaps:input_type -> mq.v1.ListRestoreGapsRequest
-	22, // 25: mq.v1.BackupService.CancelRestore:input_type -> mq.v1.CancelRestoreRequest
-	24, // 26: mq.v1.BackupService.ClaimStore:input_type -> mq.v1.ClaimStoreRequest
-	26, // 27: mq.v1.BackupService.ReplaceStore:input_type -> mq.v1.ReplaceStoreRequest
-	28, // 28: mq.v1.BackupService.StartStandby:input_type -> mq.v1.StartStandbyRequest
-	31, // 29: mq.v1.BackupService.DescribeStandby:input_type -> mq.v1.DescribeStandbyRequest
-	33, // 30: mq.v1.BackupService.PromoteStandby:input_type -> mq.v1.PromoteStandbyRequest
-	35, // 31: mq.v1.BackupService.HandOver:input_type -> mq.v1.HandOverRequest
-	4,  // 32: mq.v1.BackupService.DescribeBackups:output_type -> mq.v1.DescribeBackupsResponse
-	6,  // 33: mq.v1.BackupService.CreateBackup:output_type -> mq.v1.CreateBackupResponse
-	8,  // 34: mq.v1.BackupService.ScheduleBackups:output_type -> mq.v1.ScheduleBackupsResponse
-	10, // 35: mq.v1.BackupService.ListBackups:output_type -> mq.v1.ListBackupsResponse
-	12, // 36: mq.v1.BackupService.VerifyBackup:output_type -> mq.v1.VerifyBackupResponse
-	14, // 37: mq.v1.BackupService.DeleteBackup:output_type -> mq.v1.DeleteBackupResponse
-	16, // 38: mq.v1.BackupService.RestoreBackup:output_type -> mq.v1.RestoreBackupResponse
-	18, // 39: mq.v1.BackupService.SalvageBackup:output_type -> mq.v1.SalvageBackupResponse
-	20, // 40: mq.v1.BackupService.ListRestoreGaps:output_type -> mq.v1.ListRestoreGapsResponse
-	23, // 41: mq.v1.BackupService.CancelRestore:output_type -> mq.v1.CancelRestoreResponse
-	25, // 42: mq.v1.BackupService.ClaimStore:output_type -> mq.v1.ClaimStoreResponse
-	27, // 43: mq.v1.BackupService.ReplaceStore:output_type -> mq.v1.ReplaceStoreResponse
-	29, // 44: mq.v1.BackupService.StartStandby:output_type -> mq.v1.StartStandbyResponse
-	32, // 45: mq.v1.BackupService.DescribeStandby:output_type -> mq.v1.DescribeStandbyResponse
-	34, // 46: mq.v1.BackupService.PromoteStandby:output_type -> mq.v1.PromoteStandbyResponse
-	36, // 47: mq.v1.BackupService.HandOver:output_type -> mq.v1.HandOverResponse
-	32, // [32:48] is the sub-list for method output_type
-	16, // [16:32] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	19, // 7: mq.v1.ListRestoreGapsResponse.gaps:type_name -> mq.v1.RestoreGap
+	0,  // 8: mq.v1.StartStandbyResponse.backup:type_name -> mq.v1.Backup
+	28, // 9: mq.v1.DescribeStandbyResponse.applied:type_name -> mq.v1.StandbyBackup
+	28, // 10: mq.v1.DescribeStandbyResponse.applying:type_name -> mq.v1.StandbyBackup
+	2,  // 11: mq.v1.DescribeStandbyResponse.work:type_name -> mq.v1.BackupWork
+	28, // 12: mq.v1.DescribeStandbyResponse.promoted:type_name -> mq.v1.StandbyBackup
+	28, // 13: mq.v1.PromoteStandbyResponse.backup:type_name -> mq.v1.StandbyBackup
+	3,  // 14: mq.v1.BackupService.DescribeBackups:input_type -> mq.v1.DescribeBackupsRequest
+	5,  // 15: mq.v1.BackupService.CreateBackup:input_type -> mq.v1.CreateBackupRequest
+	7,  // 16: mq.v1.BackupService.ScheduleBackups:input_type -> mq.v1.ScheduleBackupsRequest
+	9,  // 17: mq.v1.BackupService.ListBackups:input_type -> mq.v1.ListBackupsRequest
+	11, // 18: mq.v1.BackupService.VerifyBackup:input_type -> mq.v1.VerifyBackupRequest
+	13, // 19: mq.v1.BackupService.DeleteBackup:input_type -> mq.v1.DeleteBackupRequest
+	15, // 20: mq.v1.BackupService.RestoreBackup:input_type -> mq.v1.RestoreBackupRequest
+	17, // 21: mq.v1.BackupService.ListRestoreGaps:input_type -> mq.v1.ListRestoreGapsRequest
+	20, // 22: mq.v1.BackupService.CancelRestore:input_type -> mq.v1.CancelRestoreRequest
+	22, // 23: mq.v1.BackupService.ClaimStore:input_type -> mq.v1.ClaimStoreRequest
+	24, // 24: mq.v1.BackupService.ReplaceStore:input_type -> mq.v1.ReplaceStoreRequest
+	26, // 25: mq.v1.BackupService.StartStandby:input_type -> mq.v1.StartStandbyRequest
+	29, // 26: mq.v1.BackupService.DescribeStandby:input_type -> mq.v1.DescribeStandbyRequest
+	31, // 27: mq.v1.BackupService.PromoteStandby:input_type -> mq.v1.PromoteStandbyRequest
+	33, // 28: mq.v1.BackupService.HandOver:input_type -> mq.v1.HandOverRequest
+	4,  // 29: mq.v1.BackupService.DescribeBackups:output_type -> mq.v1.DescribeBackupsResponse
+	6,  // 30: mq.v1.BackupService.CreateBackup:output_type -> mq.v1.CreateBackupResponse
+	8,  // 31: mq.v1.BackupService.ScheduleBackups:output_type -> mq.v1.ScheduleBackupsResponse
+	10, // 32: mq.v1.BackupService.ListBackups:output_type -> mq.v1.ListBackupsResponse
+	12, // 33: mq.v1.BackupService.VerifyBackup:output_type -> mq.v1.VerifyBackupResponse
+	14, // 34: mq.v1.BackupService.DeleteBackup:output_type -> mq.v1.DeleteBackupResponse
+	16, // 35: mq.v1.BackupService.RestoreBackup:output_type -> mq.v1.RestoreBackupResponse
+	18, // 36: mq.v1.BackupService.ListRestoreGaps:output_type -> mq.v1.ListRestoreGapsResponse
+	21, // 37: mq.v1.BackupService.CancelRestore:output_type -> mq.v1.CancelRestoreResponse
+	23, // 38: mq.v1.BackupService.ClaimStore:output_type -> mq.v1.ClaimStoreResponse
+	25, // 39: mq.v1.BackupService.ReplaceStore:output_type -> mq.v1.ReplaceStoreResponse
+	27, // 40: mq.v1.BackupService.StartStandby:output_type -> mq.v1.StartStandbyResponse
+	30, // 41: mq.v1.BackupService.DescribeStandby:output_type -> mq.v1.DescribeStandbyResponse
+	32, // 42: mq.v1.BackupService.PromoteStandby:output_type -> mq.v1.PromoteStandbyResponse
+	34, // 43: mq.v1.BackupService.HandOver:output_type -> mq.v1.HandOverResponse
+	29, // [29:44] is the sub-list for method output_type
+	14, // [14:29] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_backup_service_proto_init() }
@@ -2461,15 +2381,15 @@ func file_mq_v1_backup_service_proto_init() {
 	file_mq_v1_backup_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_mq_v1_backup_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_mq_v1_backup_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_mq_v1_backup_service_proto_msgTypes[21].OneofWrappers = []any{}
-	file_mq_v1_backup_service_proto_msgTypes[32].OneofWrappers = []any{}
+	file_mq_v1_backup_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_mq_v1_backup_service_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_backup_service_proto_rawDesc), len(file_mq_v1_backup_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,7 +26,6 @@ const (
 	BackupService_VerifyBackup_FullMethodName    = "/mq.v1.BackupService/VerifyBackup"
 	BackupService_DeleteBackup_FullMethodName    = "/mq.v1.BackupService/DeleteBackup"
 	BackupService_RestoreBackup_FullMethodName   = "/mq.v1.BackupService/RestoreBackup"
-	BackupService_SalvageBackup_FullMethodName   = "/mq.v1.BackupService/SalvageBackup"
 	BackupService_ListRestoreGaps_FullMethodName = "/mq.v1.BackupService/ListRestoreGaps"
 	BackupService_CancelRestore_FullMethodName   = "/mq.v1.BackupService/CancelRestore"
 	BackupService_ClaimStore_FullMethodName      = "/mq.v1.BackupService/ClaimStore"
@@ -73,11 +72,6 @@ type BackupServiceClient interface {
 	// For: operators.
 	// Needs: an administrator.
 	RestoreBackup(ctx context.Context, in *RestoreBackupRequest, opts ...grpc.CallOption) (*RestoreBackupResponse, error)
-	// The same as RestoreBackup, but goes on without the records that are damaged in the store or that the backup lacks.
-	// ListRestoreGaps names them.
-	// For: operators.
-	// Needs: an administrator.
-	SalvageBackup(ctx context.Context, in *SalvageBackupRequest, opts ...grpc.CallOption) (*SalvageBackupResponse, error)
 	// Lists what the restore that is under way, or else the last one, has gone on without.
 	// For: operators.
 	// Needs: an administrator.
@@ -203,16 +197,6 @@ func (c *backupServiceClient) RestoreBackup(ctx context.Context, in *RestoreBack
 	return out, nil
 }
 
-func (c *backupServiceClient) SalvageBackup(ctx context.Context, in *SalvageBackupRequest, opts ...grpc.CallOption) (*SalvageBackupResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(SalvageBackupResponse)
-	err := c.cc.Invoke(ctx, BackupService_SalvageBackup_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *backupServiceClient) ListRestoreGaps(ctx context.Context, in *ListRestoreGapsRequest, opts ...grpc.CallOption) (*ListRestoreGapsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListRestoreGapsResponse)
@@ -329,11 +313,6 @@ type BackupServiceServer interface {
 	// For: operators.
 	// Needs: an administrator.
 	RestoreBackup(context.Context, *RestoreBackupRequest) (*RestoreBackupResponse, error)
-	// The same as RestoreBackup, but goes on without the records that are damaged in the store or that the backup lacks.
-	// ListRestoreGaps names them.
-	// For: operators.
-	// Needs: an administrator.
-	SalvageBackup(context.Context, *SalvageBackupRequest) (*SalvageBackupResponse, error)
 	// Lists what the restore that is under way, or else the last one, has gone on without.
 	// For: operators.
 	// Needs: an administrator.
@@ -400,9 +379,6 @@ func (UnimplementedBackupServiceServer) DeleteBackup(context.Context, *DeleteBac
 }
 func (UnimplementedBackupServiceServer) RestoreBackup(context.Context, *RestoreBackupRequest) (*RestoreBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RestoreBackup not implemented")
-}
-func (UnimplementedBackupServiceServer) SalvageBackup(context.Context, *SalvageBackupRequest) (*SalvageBackupResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method SalvageBackup not implemented")
 }
 func (UnimplementedBackupServiceServer) ListRestoreGaps(context.Context, *ListRestoreGapsRequest) (*ListRestoreGapsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRestoreGaps not implemented")
@@ -564,24 +540,6 @@ func _BackupService_RestoreBackup_Handler(srv interface{}, ctx context.Context, 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BackupServiceServer).RestoreBackup(ctx, req.(*RestoreBackupRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _BackupService_SalvageBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(SalvageBackupRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(BackupServiceServer).SalvageBackup(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: BackupService_SalvageBackup_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BackupServiceServer).SalvageBackup(ctx, req.(*SalvageBackupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -760,10 +718,6 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RestoreBackup",
 			Handler:    _BackupService_RestoreBackup_Handler,
-		},
-		{
-			MethodName: "SalvageBackup",
-			Handler:    _BackupService_SalvageBackup_Handler,
 		},
 		{
 			MethodName: "ListRestoreGaps",

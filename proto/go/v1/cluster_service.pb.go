@@ -28,10 +28,6 @@ const (
 	BrokerState_BROKER_STATE_UNSPECIFIED BrokerState = 0
 	BrokerState_BROKER_STATE_UP          BrokerState = 1
 	BrokerState_BROKER_STATE_DOWN        BrokerState = 2 // the broker that responds cannot reach it
-	// Deprecated: Marked as deprecated in mq/v1/cluster_service.proto.
-	BrokerState_BROKER_STATE_DRAINING BrokerState = 3 // never sent: see Broker.drain
-	// Deprecated: Marked as deprecated in mq/v1/cluster_service.proto.
-	BrokerState_BROKER_STATE_DRAINED BrokerState = 4 // never sent: see Broker.drain and Broker.replica_count
 )
 
 // Enum value maps for BrokerState.
@@ -40,15 +36,11 @@ var (
 		0: "BROKER_STATE_UNSPECIFIED",
 		1: "BROKER_STATE_UP",
 		2: "BROKER_STATE_DOWN",
-		3: "BROKER_STATE_DRAINING",
-		4: "BROKER_STATE_DRAINED",
 	}
 	BrokerState_value = map[string]int32{
 		"BROKER_STATE_UNSPECIFIED": 0,
 		"BROKER_STATE_UP":          1,
 		"BROKER_STATE_DOWN":        2,
-		"BROKER_STATE_DRAINING":    3,
-		"BROKER_STATE_DRAINED":     4,
 	}
 )
 
@@ -3138,13 +3130,11 @@ const file_mq_v1_cluster_service_proto_rawDesc = "" +
 	"\vconnections\x18\x02 \x03(\v2\x17.mq.v1.ClientConnectionR\vconnections\x127\n" +
 	"\n" +
 	"unanswered\x18\x03 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
-	"unanswered*\x94\x01\n" +
+	"unanswered*c\n" +
 	"\vBrokerState\x12\x1c\n" +
 	"\x18BROKER_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fBROKER_STATE_UP\x10\x01\x12\x15\n" +
-	"\x11BROKER_STATE_DOWN\x10\x02\x12\x1d\n" +
-	"\x15BROKER_STATE_DRAINING\x10\x03\x1a\x02\b\x01\x12\x1c\n" +
-	"\x14BROKER_STATE_DRAINED\x10\x04\x1a\x02\b\x01*E\n" +
+	"\x11BROKER_STATE_DOWN\x10\x02\"\x04\b\x03\x10\x03\"\x04\b\x04\x10\x04*E\n" +
 	"\x05Drain\x12\x15\n" +
 	"\x11DRAIN_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rDRAIN_LEADERS\x10\x01\x12\x12\n" +

@@ -34,8 +34,6 @@ const (
 	ErrorReason_ERROR_REASON_OVERLOADED         ErrorReason = 6 // [RESOURCE_EXHAUSTED] with the key "memory" if a broker is short of memory
 	ErrorReason_ERROR_REASON_QUOTA_EXCEEDED     ErrorReason = 7 // [RESOURCE_EXHAUSTED: quota]
 	ErrorReason_ERROR_REASON_RESPONSES_NOT_READ ErrorReason = 8 // [RESOURCE_EXHAUSTED] the client sends requests but does not receive responses
-	// Deprecated: Marked as deprecated in mq/v1/error.proto.
-	ErrorReason_ERROR_REASON_ANSWERS_NOT_READ ErrorReason = 8 // the former name of ERROR_REASON_RESPONSES_NOT_READ
 	// A stream ends with this when its token has expired or its password was changed. Call again with the new one.
 	ErrorReason_ERROR_REASON_SESSION_EXPIRED        ErrorReason = 9  // [UNAUTHENTICATED]
 	ErrorReason_ERROR_REASON_NOT_LEADER             ErrorReason = 10 // [UNAVAILABLE: leader_id, leader_endpoint, leader_epoch]
@@ -80,16 +78,15 @@ const (
 // Enum value maps for ErrorReason.
 var (
 	ErrorReason_name = map[int32]string{
-		0: "ERROR_REASON_UNSPECIFIED",
-		1: "ERROR_REASON_INVALID_REQUEST",
-		2: "ERROR_REASON_UNAUTHENTICATED",
-		3: "ERROR_REASON_FORBIDDEN",
-		4: "ERROR_REASON_UNIMPLEMENTED",
-		5: "ERROR_REASON_INTERNAL",
-		6: "ERROR_REASON_OVERLOADED",
-		7: "ERROR_REASON_QUOTA_EXCEEDED",
-		8: "ERROR_REASON_RESPONSES_NOT_READ",
-		// Duplicate value: 8: "ERROR_REASON_ANSWERS_NOT_READ",
+		0:  "ERROR_REASON_UNSPECIFIED",
+		1:  "ERROR_REASON_INVALID_REQUEST",
+		2:  "ERROR_REASON_UNAUTHENTICATED",
+		3:  "ERROR_REASON_FORBIDDEN",
+		4:  "ERROR_REASON_UNIMPLEMENTED",
+		5:  "ERROR_REASON_INTERNAL",
+		6:  "ERROR_REASON_OVERLOADED",
+		7:  "ERROR_REASON_QUOTA_EXCEEDED",
+		8:  "ERROR_REASON_RESPONSES_NOT_READ",
 		9:  "ERROR_REASON_SESSION_EXPIRED",
 		10: "ERROR_REASON_NOT_LEADER",
 		11: "ERROR_REASON_NO_LEADER",
@@ -137,7 +134,6 @@ var (
 		"ERROR_REASON_OVERLOADED":             6,
 		"ERROR_REASON_QUOTA_EXCEEDED":         7,
 		"ERROR_REASON_RESPONSES_NOT_READ":     8,
-		"ERROR_REASON_ANSWERS_NOT_READ":       8,
 		"ERROR_REASON_SESSION_EXPIRED":        9,
 		"ERROR_REASON_NOT_LEADER":             10,
 		"ERROR_REASON_NO_LEADER":              11,
@@ -300,7 +296,7 @@ const file_mq_v1_error_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x05 \x01(\x05R\fretryAfterMs\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\x88\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xdd\v\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_INVALID_REQUEST\x10\x01\x12 \n" +
@@ -310,8 +306,7 @@ const file_mq_v1_error_proto_rawDesc = "" +
 	"\x15ERROR_REASON_INTERNAL\x10\x05\x12\x1b\n" +
 	"\x17ERROR_REASON_OVERLOADED\x10\x06\x12\x1f\n" +
 	"\x1bERROR_REASON_QUOTA_EXCEEDED\x10\a\x12#\n" +
-	"\x1fERROR_REASON_RESPONSES_NOT_READ\x10\b\x12%\n" +
-	"\x1dERROR_REASON_ANSWERS_NOT_READ\x10\b\x1a\x02\b\x01\x12 \n" +
+	"\x1fERROR_REASON_RESPONSES_NOT_READ\x10\b\x12 \n" +
 	"\x1cERROR_REASON_SESSION_EXPIRED\x10\t\x12\x1b\n" +
 	"\x17ERROR_REASON_NOT_LEADER\x10\n" +
 	"\x12\x1a\n" +
@@ -348,7 +343,7 @@ const file_mq_v1_error_proto_rawDesc = "" +
 	"\x19ERROR_REASON_UNKNOWN_USER\x10F\x12\x1c\n" +
 	"\x18ERROR_REASON_USER_EXISTS\x10G\x12\x1d\n" +
 	"\x19ERROR_REASON_UNKNOWN_ROLE\x10H\x12\x1c\n" +
-	"\x18ERROR_REASON_ROLE_EXISTS\x10I\x1a\x02\x10\x01B\x0eP\x01Z\n" +
+	"\x18ERROR_REASON_ROLE_EXISTS\x10IB\x0eP\x01Z\n" +
 	"mq/v1;mqv1b\x06proto3"
 
 var (

@@ -2321,6 +2321,8 @@ type ImportDefinitionsRequest struct {
 	SkipUnsupported bool                   `protobuf:"varint,3,opt,name=skip_unsupported,json=skipUnsupported,proto3" json:"skip_unsupported,omitempty"` // go on although there are losses
 	FirstStep       int32                  `protobuf:"varint,4,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
 	ValidateOnly    bool                   `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Merge users with existing users of the same name, and attach queues to existing topics. False: these are problems.
+	AllowCollisions bool `protobuf:"varint,6,opt,name=allow_collisions,json=allowCollisions,proto3" json:"allow_collisions,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2386,6 +2388,13 @@ func (x *ImportDefinitionsRequest) GetFirstStep() int32 {
 func (x *ImportDefinitionsRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *ImportDefinitionsRequest) GetAllowCollisions() bool {
+	if x != nil {
+		return x.AllowCollisions
 	}
 	return false
 }
@@ -2741,14 +2750,15 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"properties\x18\x05 \x01(\tR\n" +
 	"properties\")\n" +
 	"\x0fPublishResponse\x12\x16\n" +
-	"\x06routed\x18\x01 \x01(\bR\x06routed\"\xc0\x01\n" +
+	"\x06routed\x18\x01 \x01(\bR\x06routed\"\xeb\x01\n" +
 	"\x18ImportDefinitionsRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\fR\x04file\x12!\n" +
 	"\fvirtual_host\x18\x02 \x01(\tR\vvirtualHost\x12)\n" +
 	"\x10skip_unsupported\x18\x03 \x01(\bR\x0fskipUnsupported\x12\x1d\n" +
 	"\n" +
 	"first_step\x18\x04 \x01(\x05R\tfirstStep\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xa2\x02\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12)\n" +
+	"\x10allow_collisions\x18\x06 \x01(\bR\x0fallowCollisions\"\xa2\x02\n" +
 	"\x19ImportDefinitionsResponse\x12\x1a\n" +
 	"\bproblems\x18\x01 \x03(\tR\bproblems\x12\x16\n" +
 	"\x06losses\x18\x02 \x03(\tR\x06losses\x12\x14\n" +

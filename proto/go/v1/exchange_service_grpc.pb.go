@@ -115,8 +115,6 @@ type ExchangeServiceClient interface {
 	Publish(ctx context.Context, in *PublishRequest, opts ...grpc.CallOption) (*PublishResponse, error)
 	// Checks a file of RabbitMQ's definitions as a whole, and carries out some seconds of its steps. Call it again with
 	// the same file and next_step, until that is step_count.
-	// A user or a queue with the name of an unrelated user or topic is a problem, unless the request has the header
-	// `mq-allow-collisions: true`.
 	// For: operators.
 	// Needs: an administrator.
 	ImportDefinitions(ctx context.Context, in *ImportDefinitionsRequest, opts ...grpc.CallOption) (*ImportDefinitionsResponse, error)
@@ -381,8 +379,6 @@ type ExchangeServiceServer interface {
 	Publish(context.Context, *PublishRequest) (*PublishResponse, error)
 	// Checks a file of RabbitMQ's definitions as a whole, and carries out some seconds of its steps. Call it again with
 	// the same file and next_step, until that is step_count.
-	// A user or a queue with the name of an unrelated user or topic is a problem, unless the request has the header
-	// `mq-allow-collisions: true`.
 	// For: operators.
 	// Needs: an administrator.
 	ImportDefinitions(context.Context, *ImportDefinitionsRequest) (*ImportDefinitionsResponse, error)

@@ -225,7 +225,7 @@ type ReceiveRequest_Processed struct {
 type ReceiveRequest_Commit struct {
 	// Commits part of a response: next_offset is the offset of the last finished record plus 1, and topic_partition is
 	// that of the response. An offset below an earlier one changes nothing. This message does not replace `processed`.
-	// Without offsets, it only restarts the rebalance timeout. Brokers before 0.14 end the stream with UNIMPLEMENTED.
+	// Without offsets, it only restarts the rebalance timeout.
 	Commit *CommitOffsets `protobuf:"bytes,3,opt,name=commit,proto3,oneof"`
 }
 
@@ -264,7 +264,6 @@ type ReceiveStart struct {
 	MaxWaitMs int32 `protobuf:"varint,8,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
 	// The client commits and hands over partitions itself, and receives the notices in ReceiveResponse. `processed` then
 	// only makes room for more records. If the member is removed, the stream ends with UNKNOWN_MEMBER instead of rejoining.
-	// A first response without `assigned` is from a broker before 0.14, where `processed` commits.
 	Manual bool `protobuf:"varint,9,opt,name=manual,proto3" json:"manual,omitempty"`
 	// A random UUID that the client keeps when it reconnects. Requires `manual`, and excludes `atomic`. If the stream breaks
 	// or its broker stops, the member keeps its partitions for the session timeout. The next stream resumes at the committed
@@ -1406,134 +1405,6 @@ func (x *CommitResult) GetError() *ItemError {
 	return nil
 }
 
-type GroupHeartbeatRequest struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Group        string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	MemberId     string                 `protobuf:"bytes,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`           // a random UUID of the client
-	MemberEpoch  int32                  `protobuf:"varint,3,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"` // the highest one that the member was told; 0: join the group
-	InstanceId   string                 `protobuf:"bytes,4,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`     // for static membership
-	Rack         string                 `protobuf:"bytes,5,opt,name=rack,proto3" json:"rack,omitempty"`
-	Subscription *Subscription          `protobuf:"bytes,6,opt,name=subscription,proto3" json:"subscription,omitempty"` // absent: unchanged
-	// The partitions that the member reads now or still wants to commit, with their topic ids. Send this after each
-	// response with an assignment: revoked partitions that are missing here are released. Absent: none is released.
-	Owned              *Assignment `protobuf:"bytes,7,opt,name=owned,proto3" json:"owned,omitempty"`
-	RebalanceTimeoutMs int32       `protobuf:"varint,8,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"` // 0: the default of the group
-	Leave              *Leave      `protobuf:"bytes,9,opt,name=leave,proto3" json:"leave,omitempty"`                                                        // set: leave the group
-	SessionTimeoutMs   int32       `protobuf:"varint,10,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`      // after this long without a heartbeat the member is removed; 0: the default
-	// How long the response may wait for a change of the assignment, at most heartbeat_interval_ms. A member that always
-	// has a heartbeat waiting learns of changes at once. Its next heartbeat ends the wait.
-	MaxWaitMs     int32 `protobuf:"varint,11,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GroupHeartbeatRequest) Reset() {
-	*x = GroupHeartbeatRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[15]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GroupHeartbeatRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GroupHeartbeatRequest) ProtoMessage() {}
-
-func (x *GroupHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[15]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GroupHeartbeatRequest.ProtoReflect.Descriptor instead.
-func (*GroupHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{15}
-}
-
-func (x *GroupHeartbeatRequest) GetGroup() string {
-	if x != nil {
-		return x.Group
-	}
-	return ""
-}
-
-func (x *GroupHeartbeatRequest) GetMemberId() string {
-	if x != nil {
-		return x.MemberId
-	}
-	return ""
-}
-
-func (x *GroupHeartbeatRequest) GetMemberEpoch() int32 {
-	if x != nil {
-		return x.MemberEpoch
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatRequest) GetInstanceId() string {
-	if x != nil {
-		return x.InstanceId
-	}
-	return ""
-}
-
-func (x *GroupHeartbeatRequest) GetRack() string {
-	if x != nil {
-		return x.Rack
-	}
-	return ""
-}
-
-func (x *GroupHeartbeatRequest) GetSubscription() *Subscription {
-	if x != nil {
-		return x.Subscription
-	}
-	return nil
-}
-
-func (x *GroupHeartbeatRequest) GetOwned() *Assignment {
-	if x != nil {
-		return x.Owned
-	}
-	return nil
-}
-
-func (x *GroupHeartbeatRequest) GetRebalanceTimeoutMs() int32 {
-	if x != nil {
-		return x.RebalanceTimeoutMs
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatRequest) GetLeave() *Leave {
-	if x != nil {
-		return x.Leave
-	}
-	return nil
-}
-
-func (x *GroupHeartbeatRequest) GetSessionTimeoutMs() int32 {
-	if x != nil {
-		return x.SessionTimeoutMs
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatRequest) GetMaxWaitMs() int32 {
-	if x != nil {
-		return x.MaxWaitMs
-	}
-	return 0
-}
-
 type Subscription struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topics        []string               `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
@@ -1545,7 +1416,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[16]
+	mi := &file_mq_v1_group_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1428,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[16]
+	mi := &file_mq_v1_group_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1441,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{16}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Subscription) GetTopics() []string {
@@ -1594,86 +1465,6 @@ func (x *Subscription) GetAssignor() string {
 	return ""
 }
 
-type GroupHeartbeatResponse struct {
-	state               protoimpl.MessageState `protogen:"open.v1"`
-	MemberEpoch         int32                  `protobuf:"varint,1,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`                           // ignore a response with a lower epoch than an earlier one
-	HeartbeatIntervalMs int32                  `protobuf:"varint,2,opt,name=heartbeat_interval_ms,json=heartbeatIntervalMs,proto3" json:"heartbeat_interval_ms,omitempty"` // counted from when this heartbeat was sent
-	Assignment          *Assignment            `protobuf:"bytes,3,opt,name=assignment,proto3" json:"assignment,omitempty"`                                                 // the partitions to read; all others are revoked. Absent: unchanged
-	// For how long after sending this heartbeat the member may read. Then it must pause until another heartbeat is
-	// answered, because others may have its partitions.
-	LeaseMs int32 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// The partitions of `assignment` that were created after the group subscribed. Without a committed offset, read
-	// them from their beginning.
-	NewPartitions []*TopicPartition `protobuf:"bytes,5,rep,name=new_partitions,json=newPartitions,proto3" json:"new_partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GroupHeartbeatResponse) Reset() {
-	*x = GroupHeartbeatResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GroupHeartbeatResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GroupHeartbeatResponse) ProtoMessage() {}
-
-func (x *GroupHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GroupHeartbeatResponse.ProtoReflect.Descriptor instead.
-func (*GroupHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *GroupHeartbeatResponse) GetMemberEpoch() int32 {
-	if x != nil {
-		return x.MemberEpoch
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatResponse) GetHeartbeatIntervalMs() int32 {
-	if x != nil {
-		return x.HeartbeatIntervalMs
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatResponse) GetAssignment() *Assignment {
-	if x != nil {
-		return x.Assignment
-	}
-	return nil
-}
-
-func (x *GroupHeartbeatResponse) GetLeaseMs() int32 {
-	if x != nil {
-		return x.LeaseMs
-	}
-	return 0
-}
-
-func (x *GroupHeartbeatResponse) GetNewPartitions() []*TopicPartition {
-	if x != nil {
-		return x.NewPartitions
-	}
-	return nil
-}
-
 type Assignment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partitions    []*TopicPartition      `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
@@ -1683,7 +1474,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[18]
+	mi := &file_mq_v1_group_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1486,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[18]
+	mi := &file_mq_v1_group_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1499,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{18}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Assignment) GetPartitions() []*TopicPartition {
@@ -1730,7 +1521,7 @@ type CommitOffsetsRequest struct {
 
 func (x *CommitOffsetsRequest) Reset() {
 	*x = CommitOffsetsRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[19]
+	mi := &file_mq_v1_group_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1533,7 @@ func (x *CommitOffsetsRequest) String() string {
 func (*CommitOffsetsRequest) ProtoMessage() {}
 
 func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[19]
+	mi := &file_mq_v1_group_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1546,7 @@ func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{19}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CommitOffsetsRequest) GetGroup() string {
@@ -1794,7 +1585,7 @@ type CommitOffsetsResponse struct {
 
 func (x *CommitOffsetsResponse) Reset() {
 	*x = CommitOffsetsResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[20]
+	mi := &file_mq_v1_group_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1597,7 @@ func (x *CommitOffsetsResponse) String() string {
 func (*CommitOffsetsResponse) ProtoMessage() {}
 
 func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[20]
+	mi := &file_mq_v1_group_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1610,7 @@ func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{20}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{18}
 }
 
 type FetchOffsetsRequest struct {
@@ -1834,7 +1625,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[21]
+	mi := &file_mq_v1_group_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +1637,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[21]
+	mi := &file_mq_v1_group_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +1650,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{21}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FetchOffsetsRequest) GetGroup() string {
@@ -1899,7 +1690,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[22]
+	mi := &file_mq_v1_group_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +1702,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[22]
+	mi := &file_mq_v1_group_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +1715,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{22}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*CommittedOffset {
@@ -1945,7 +1736,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[23]
+	mi := &file_mq_v1_group_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +1748,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[23]
+	mi := &file_mq_v1_group_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +1761,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListGroupsRequest) GetPageSize() int32 {
@@ -2004,7 +1795,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[24]
+	mi := &file_mq_v1_group_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +1807,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[24]
+	mi := &file_mq_v1_group_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +1820,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupSummary {
@@ -2060,7 +1851,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[25]
+	mi := &file_mq_v1_group_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +1863,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[25]
+	mi := &file_mq_v1_group_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +1876,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GroupSummary) GetGroup() string {
@@ -2139,7 +1930,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[26]
+	mi := &file_mq_v1_group_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +1942,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[26]
+	mi := &file_mq_v1_group_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +1955,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DescribeGroupRequest) GetGroup() string {
@@ -2186,7 +1977,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[27]
+	mi := &file_mq_v1_group_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +1989,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[27]
+	mi := &file_mq_v1_group_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2002,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{27}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DescribeGroupResponse) GetSummary() *GroupSummary {
@@ -2261,7 +2052,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[28]
+	mi := &file_mq_v1_group_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2064,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[28]
+	mi := &file_mq_v1_group_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2077,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{28}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -2385,7 +2176,7 @@ type GroupLag struct {
 
 func (x *GroupLag) Reset() {
 	*x = GroupLag{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[29]
+	mi := &file_mq_v1_group_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2188,7 @@ func (x *GroupLag) String() string {
 func (*GroupLag) ProtoMessage() {}
 
 func (x *GroupLag) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[29]
+	mi := &file_mq_v1_group_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2201,7 @@ func (x *GroupLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
 func (*GroupLag) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{29}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GroupLag) GetTopicPartition() *TopicPartition {
@@ -2487,7 +2278,7 @@ type SeekGroupRequest struct {
 
 func (x *SeekGroupRequest) Reset() {
 	*x = SeekGroupRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[30]
+	mi := &file_mq_v1_group_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2290,7 @@ func (x *SeekGroupRequest) String() string {
 func (*SeekGroupRequest) ProtoMessage() {}
 
 func (x *SeekGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[30]
+	mi := &file_mq_v1_group_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2303,7 @@ func (x *SeekGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekGroupRequest.ProtoReflect.Descriptor instead.
 func (*SeekGroupRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{30}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SeekGroupRequest) GetGroup() string {
@@ -2545,7 +2336,7 @@ type SeekGroupResponse struct {
 
 func (x *SeekGroupResponse) Reset() {
 	*x = SeekGroupResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[31]
+	mi := &file_mq_v1_group_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2348,7 @@ func (x *SeekGroupResponse) String() string {
 func (*SeekGroupResponse) ProtoMessage() {}
 
 func (x *SeekGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[31]
+	mi := &file_mq_v1_group_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2361,7 @@ func (x *SeekGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekGroupResponse.ProtoReflect.Descriptor instead.
 func (*SeekGroupResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{31}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SeekGroupResponse) GetChanges() []*OffsetChange {
@@ -2590,7 +2381,7 @@ type UndoSeekRequest struct {
 
 func (x *UndoSeekRequest) Reset() {
 	*x = UndoSeekRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[32]
+	mi := &file_mq_v1_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2393,7 @@ func (x *UndoSeekRequest) String() string {
 func (*UndoSeekRequest) ProtoMessage() {}
 
 func (x *UndoSeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[32]
+	mi := &file_mq_v1_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2406,7 @@ func (x *UndoSeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoSeekRequest.ProtoReflect.Descriptor instead.
 func (*UndoSeekRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{32}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UndoSeekRequest) GetGroup() string {
@@ -2641,7 +2432,7 @@ type UndoSeekResponse struct {
 
 func (x *UndoSeekResponse) Reset() {
 	*x = UndoSeekResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[33]
+	mi := &file_mq_v1_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2444,7 @@ func (x *UndoSeekResponse) String() string {
 func (*UndoSeekResponse) ProtoMessage() {}
 
 func (x *UndoSeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[33]
+	mi := &file_mq_v1_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2457,7 @@ func (x *UndoSeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoSeekResponse.ProtoReflect.Descriptor instead.
 func (*UndoSeekResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{33}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UndoSeekResponse) GetChanges() []*OffsetChange {
@@ -2691,7 +2482,7 @@ type OffsetChange struct {
 
 func (x *OffsetChange) Reset() {
 	*x = OffsetChange{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[34]
+	mi := &file_mq_v1_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2703,7 +2494,7 @@ func (x *OffsetChange) String() string {
 func (*OffsetChange) ProtoMessage() {}
 
 func (x *OffsetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[34]
+	mi := &file_mq_v1_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2716,7 +2507,7 @@ func (x *OffsetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetChange.ProtoReflect.Descriptor instead.
 func (*OffsetChange) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{34}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OffsetChange) GetTopicPartition() *TopicPartition {
@@ -2773,7 +2564,7 @@ type ListGroupHistoryRequest struct {
 
 func (x *ListGroupHistoryRequest) Reset() {
 	*x = ListGroupHistoryRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[35]
+	mi := &file_mq_v1_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2576,7 @@ func (x *ListGroupHistoryRequest) String() string {
 func (*ListGroupHistoryRequest) ProtoMessage() {}
 
 func (x *ListGroupHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[35]
+	mi := &file_mq_v1_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2589,7 @@ func (x *ListGroupHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{35}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListGroupHistoryRequest) GetGroup() string {
@@ -2839,7 +2630,7 @@ type ListGroupHistoryResponse struct {
 
 func (x *ListGroupHistoryResponse) Reset() {
 	*x = ListGroupHistoryResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[36]
+	mi := &file_mq_v1_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +2642,7 @@ func (x *ListGroupHistoryResponse) String() string {
 func (*ListGroupHistoryResponse) ProtoMessage() {}
 
 func (x *ListGroupHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[36]
+	mi := &file_mq_v1_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +2655,7 @@ func (x *ListGroupHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{36}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListGroupHistoryResponse) GetChanges() []*OffsetChange {
@@ -2892,7 +2683,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[37]
+	mi := &file_mq_v1_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2904,7 +2695,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[37]
+	mi := &file_mq_v1_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2917,7 +2708,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{37}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RemoveMemberRequest) GetGroup() string {
@@ -2950,7 +2741,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[38]
+	mi := &file_mq_v1_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +2753,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[38]
+	mi := &file_mq_v1_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +2766,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{38}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RemoveMemberResponse) GetMember() *GroupMember {
@@ -2995,7 +2786,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[39]
+	mi := &file_mq_v1_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +2798,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[39]
+	mi := &file_mq_v1_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +2811,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{39}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteGroupRequest) GetGroup() string {
@@ -3046,7 +2837,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_mq_v1_group_service_proto_msgTypes[40]
+	mi := &file_mq_v1_group_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +2849,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_group_service_proto_msgTypes[40]
+	mi := &file_mq_v1_group_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +2862,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{40}
+	return file_mq_v1_group_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeleteGroupResponse) GetOffsets() []*CommittedOffset {
@@ -3183,33 +2974,11 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\x0ecorrelation_id\x18\x04 \x01(\x03R\rcorrelationId\"]\n" +
 	"\fCommitResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x03R\rcorrelationId\x12&\n" +
-	"\x05error\x18\x02 \x01(\v2\x10.mq.v1.ItemErrorR\x05error\"\xa8\x03\n" +
-	"\x15GroupHeartbeatRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1b\n" +
-	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12!\n" +
-	"\fmember_epoch\x18\x03 \x01(\x05R\vmemberEpoch\x12\x1f\n" +
-	"\vinstance_id\x18\x04 \x01(\tR\n" +
-	"instanceId\x12\x12\n" +
-	"\x04rack\x18\x05 \x01(\tR\x04rack\x127\n" +
-	"\fsubscription\x18\x06 \x01(\v2\x13.mq.v1.SubscriptionR\fsubscription\x12'\n" +
-	"\x05owned\x18\a \x01(\v2\x11.mq.v1.AssignmentR\x05owned\x120\n" +
-	"\x14rebalance_timeout_ms\x18\b \x01(\x05R\x12rebalanceTimeoutMs\x12\"\n" +
-	"\x05leave\x18\t \x01(\v2\f.mq.v1.LeaveR\x05leave\x12,\n" +
-	"\x12session_timeout_ms\x18\n" +
-	" \x01(\x05R\x10sessionTimeoutMs\x12\x1e\n" +
-	"\vmax_wait_ms\x18\v \x01(\x05R\tmaxWaitMs\"g\n" +
+	"\x05error\x18\x02 \x01(\v2\x10.mq.v1.ItemErrorR\x05error\"g\n" +
 	"\fSubscription\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12#\n" +
 	"\rtopic_pattern\x18\x02 \x01(\tR\ftopicPattern\x12\x1a\n" +
-	"\bassignor\x18\x03 \x01(\tR\bassignor\"\xfb\x01\n" +
-	"\x16GroupHeartbeatResponse\x12!\n" +
-	"\fmember_epoch\x18\x01 \x01(\x05R\vmemberEpoch\x122\n" +
-	"\x15heartbeat_interval_ms\x18\x02 \x01(\x05R\x13heartbeatIntervalMs\x121\n" +
-	"\n" +
-	"assignment\x18\x03 \x01(\v2\x11.mq.v1.AssignmentR\n" +
-	"assignment\x12\x19\n" +
-	"\blease_ms\x18\x04 \x01(\x05R\aleaseMs\x12<\n" +
-	"\x0enew_partitions\x18\x05 \x03(\v2\x15.mq.v1.TopicPartitionR\rnewPartitions\"C\n" +
+	"\bassignor\x18\x03 \x01(\tR\bassignor\"C\n" +
 	"\n" +
 	"Assignment\x125\n" +
 	"\n" +
@@ -3333,11 +3102,10 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\tGroupKind\x12\x1a\n" +
 	"\x16GROUP_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13GROUP_KIND_CONSUMER\x10\x01\x12\x16\n" +
-	"\x12GROUP_KIND_CLASSIC\x10\x022\xde\x06\n" +
+	"\x12GROUP_KIND_CLASSIC\x10\x022\x8f\x06\n" +
 	"\fGroupService\x12<\n" +
 	"\aReceive\x12\x15.mq.v1.ReceiveRequest\x1a\x16.mq.v1.ReceiveResponse(\x010\x01\x12<\n" +
-	"\aConsume\x12\x15.mq.v1.ConsumeRequest\x1a\x16.mq.v1.ConsumeResponse(\x010\x01\x12M\n" +
-	"\x0eGroupHeartbeat\x12\x1c.mq.v1.GroupHeartbeatRequest\x1a\x1d.mq.v1.GroupHeartbeatResponse\x12J\n" +
+	"\aConsume\x12\x15.mq.v1.ConsumeRequest\x1a\x16.mq.v1.ConsumeResponse(\x010\x01\x12J\n" +
 	"\rCommitOffsets\x12\x1b.mq.v1.CommitOffsetsRequest\x1a\x1c.mq.v1.CommitOffsetsResponse\x12G\n" +
 	"\fFetchOffsets\x12\x1a.mq.v1.FetchOffsetsRequest\x1a\x1b.mq.v1.FetchOffsetsResponse\x12A\n" +
 	"\n" +
@@ -3363,7 +3131,7 @@ func file_mq_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_mq_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_mq_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_mq_v1_group_service_proto_goTypes = []any{
 	(GroupState)(0),                  // 0: mq.v1.GroupState
 	(GroupKind)(0),                   // 1: mq.v1.GroupKind
@@ -3382,141 +3150,132 @@ var file_mq_v1_group_service_proto_goTypes = []any{
 	(*Revoked)(nil),                  // 14: mq.v1.Revoked
 	(*OffsetReset)(nil),              // 15: mq.v1.OffsetReset
 	(*CommitResult)(nil),             // 16: mq.v1.CommitResult
-	(*GroupHeartbeatRequest)(nil),    // 17: mq.v1.GroupHeartbeatRequest
-	(*Subscription)(nil),             // 18: mq.v1.Subscription
-	(*GroupHeartbeatResponse)(nil),   // 19: mq.v1.GroupHeartbeatResponse
-	(*Assignment)(nil),               // 20: mq.v1.Assignment
-	(*CommitOffsetsRequest)(nil),     // 21: mq.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),    // 22: mq.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),      // 23: mq.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),     // 24: mq.v1.FetchOffsetsResponse
-	(*ListGroupsRequest)(nil),        // 25: mq.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 26: mq.v1.ListGroupsResponse
-	(*GroupSummary)(nil),             // 27: mq.v1.GroupSummary
-	(*DescribeGroupRequest)(nil),     // 28: mq.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),    // 29: mq.v1.DescribeGroupResponse
-	(*GroupMember)(nil),              // 30: mq.v1.GroupMember
-	(*GroupLag)(nil),                 // 31: mq.v1.GroupLag
-	(*SeekGroupRequest)(nil),         // 32: mq.v1.SeekGroupRequest
-	(*SeekGroupResponse)(nil),        // 33: mq.v1.SeekGroupResponse
-	(*UndoSeekRequest)(nil),          // 34: mq.v1.UndoSeekRequest
-	(*UndoSeekResponse)(nil),         // 35: mq.v1.UndoSeekResponse
-	(*OffsetChange)(nil),             // 36: mq.v1.OffsetChange
-	(*ListGroupHistoryRequest)(nil),  // 37: mq.v1.ListGroupHistoryRequest
-	(*ListGroupHistoryResponse)(nil), // 38: mq.v1.ListGroupHistoryResponse
-	(*RemoveMemberRequest)(nil),      // 39: mq.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),     // 40: mq.v1.RemoveMemberResponse
-	(*DeleteGroupRequest)(nil),       // 41: mq.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),      // 42: mq.v1.DeleteGroupResponse
-	(*OffsetSpec)(nil),               // 43: mq.v1.OffsetSpec
-	(IsolationLevel)(0),              // 44: mq.v1.IsolationLevel
-	(*TopicPartition)(nil),           // 45: mq.v1.TopicPartition
-	(*Record)(nil),                   // 46: mq.v1.Record
-	(*GroupOffsets)(nil),             // 47: mq.v1.GroupOffsets
-	(*Credit)(nil),                   // 48: mq.v1.Credit
-	(*Seek)(nil),                     // 49: mq.v1.Seek
-	(Anchor)(0),                      // 50: mq.v1.Anchor
-	(BatchFormat)(0),                 // 51: mq.v1.BatchFormat
-	(*FetchedPartition)(nil),         // 52: mq.v1.FetchedPartition
-	(*ItemError)(nil),                // 53: mq.v1.ItemError
-	(*timestamppb.Timestamp)(nil),    // 54: google.protobuf.Timestamp
-	(*PartitionOffsetSpec)(nil),      // 55: mq.v1.PartitionOffsetSpec
+	(*Subscription)(nil),             // 17: mq.v1.Subscription
+	(*Assignment)(nil),               // 18: mq.v1.Assignment
+	(*CommitOffsetsRequest)(nil),     // 19: mq.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),    // 20: mq.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),      // 21: mq.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),     // 22: mq.v1.FetchOffsetsResponse
+	(*ListGroupsRequest)(nil),        // 23: mq.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 24: mq.v1.ListGroupsResponse
+	(*GroupSummary)(nil),             // 25: mq.v1.GroupSummary
+	(*DescribeGroupRequest)(nil),     // 26: mq.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),    // 27: mq.v1.DescribeGroupResponse
+	(*GroupMember)(nil),              // 28: mq.v1.GroupMember
+	(*GroupLag)(nil),                 // 29: mq.v1.GroupLag
+	(*SeekGroupRequest)(nil),         // 30: mq.v1.SeekGroupRequest
+	(*SeekGroupResponse)(nil),        // 31: mq.v1.SeekGroupResponse
+	(*UndoSeekRequest)(nil),          // 32: mq.v1.UndoSeekRequest
+	(*UndoSeekResponse)(nil),         // 33: mq.v1.UndoSeekResponse
+	(*OffsetChange)(nil),             // 34: mq.v1.OffsetChange
+	(*ListGroupHistoryRequest)(nil),  // 35: mq.v1.ListGroupHistoryRequest
+	(*ListGroupHistoryResponse)(nil), // 36: mq.v1.ListGroupHistoryResponse
+	(*RemoveMemberRequest)(nil),      // 37: mq.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),     // 38: mq.v1.RemoveMemberResponse
+	(*DeleteGroupRequest)(nil),       // 39: mq.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),      // 40: mq.v1.DeleteGroupResponse
+	(*OffsetSpec)(nil),               // 41: mq.v1.OffsetSpec
+	(IsolationLevel)(0),              // 42: mq.v1.IsolationLevel
+	(*TopicPartition)(nil),           // 43: mq.v1.TopicPartition
+	(*Record)(nil),                   // 44: mq.v1.Record
+	(*GroupOffsets)(nil),             // 45: mq.v1.GroupOffsets
+	(*Credit)(nil),                   // 46: mq.v1.Credit
+	(*Seek)(nil),                     // 47: mq.v1.Seek
+	(Anchor)(0),                      // 48: mq.v1.Anchor
+	(BatchFormat)(0),                 // 49: mq.v1.BatchFormat
+	(*FetchedPartition)(nil),         // 50: mq.v1.FetchedPartition
+	(*ItemError)(nil),                // 51: mq.v1.ItemError
+	(*timestamppb.Timestamp)(nil),    // 52: google.protobuf.Timestamp
+	(*PartitionOffsetSpec)(nil),      // 53: mq.v1.PartitionOffsetSpec
 }
 var file_mq_v1_group_service_proto_depIdxs = []int32{
 	3,  // 0: mq.v1.ReceiveRequest.start:type_name -> mq.v1.ReceiveStart
 	4,  // 1: mq.v1.ReceiveRequest.processed:type_name -> mq.v1.Processed
 	8,  // 2: mq.v1.ReceiveRequest.commit:type_name -> mq.v1.CommitOffsets
 	10, // 3: mq.v1.ReceiveRequest.release:type_name -> mq.v1.Release
-	43, // 4: mq.v1.ReceiveStart.start:type_name -> mq.v1.OffsetSpec
-	44, // 5: mq.v1.ReceiveStart.isolation_level:type_name -> mq.v1.IsolationLevel
-	45, // 6: mq.v1.ReceiveResponse.topic_partition:type_name -> mq.v1.TopicPartition
-	46, // 7: mq.v1.ReceiveResponse.records:type_name -> mq.v1.Record
-	47, // 8: mq.v1.ReceiveResponse.commit:type_name -> mq.v1.GroupOffsets
+	41, // 4: mq.v1.ReceiveStart.start:type_name -> mq.v1.OffsetSpec
+	42, // 5: mq.v1.ReceiveStart.isolation_level:type_name -> mq.v1.IsolationLevel
+	43, // 6: mq.v1.ReceiveResponse.topic_partition:type_name -> mq.v1.TopicPartition
+	44, // 7: mq.v1.ReceiveResponse.records:type_name -> mq.v1.Record
+	45, // 8: mq.v1.ReceiveResponse.commit:type_name -> mq.v1.GroupOffsets
 	13, // 9: mq.v1.ReceiveResponse.assigned:type_name -> mq.v1.Assigned
 	14, // 10: mq.v1.ReceiveResponse.revoked:type_name -> mq.v1.Revoked
 	16, // 11: mq.v1.ReceiveResponse.committed:type_name -> mq.v1.CommitResult
 	7,  // 12: mq.v1.ConsumeRequest.subscribe:type_name -> mq.v1.Subscribe
-	48, // 13: mq.v1.ConsumeRequest.credit:type_name -> mq.v1.Credit
+	46, // 13: mq.v1.ConsumeRequest.credit:type_name -> mq.v1.Credit
 	8,  // 14: mq.v1.ConsumeRequest.commit:type_name -> mq.v1.CommitOffsets
-	49, // 15: mq.v1.ConsumeRequest.seek:type_name -> mq.v1.Seek
+	47, // 15: mq.v1.ConsumeRequest.seek:type_name -> mq.v1.Seek
 	10, // 16: mq.v1.ConsumeRequest.release:type_name -> mq.v1.Release
 	11, // 17: mq.v1.ConsumeRequest.leave:type_name -> mq.v1.Leave
-	43, // 18: mq.v1.Subscribe.start:type_name -> mq.v1.OffsetSpec
-	50, // 19: mq.v1.Subscribe.out_of_range:type_name -> mq.v1.Anchor
-	51, // 20: mq.v1.Subscribe.format:type_name -> mq.v1.BatchFormat
-	44, // 21: mq.v1.Subscribe.isolation_level:type_name -> mq.v1.IsolationLevel
+	41, // 18: mq.v1.Subscribe.start:type_name -> mq.v1.OffsetSpec
+	48, // 19: mq.v1.Subscribe.out_of_range:type_name -> mq.v1.Anchor
+	49, // 20: mq.v1.Subscribe.format:type_name -> mq.v1.BatchFormat
+	42, // 21: mq.v1.Subscribe.isolation_level:type_name -> mq.v1.IsolationLevel
 	9,  // 22: mq.v1.CommitOffsets.offsets:type_name -> mq.v1.CommittedOffset
-	45, // 23: mq.v1.CommittedOffset.topic_partition:type_name -> mq.v1.TopicPartition
-	45, // 24: mq.v1.Release.partitions:type_name -> mq.v1.TopicPartition
+	43, // 23: mq.v1.CommittedOffset.topic_partition:type_name -> mq.v1.TopicPartition
+	43, // 24: mq.v1.Release.partitions:type_name -> mq.v1.TopicPartition
 	13, // 25: mq.v1.ConsumeResponse.assigned:type_name -> mq.v1.Assigned
 	14, // 26: mq.v1.ConsumeResponse.revoked:type_name -> mq.v1.Revoked
-	52, // 27: mq.v1.ConsumeResponse.fetched:type_name -> mq.v1.FetchedPartition
+	50, // 27: mq.v1.ConsumeResponse.fetched:type_name -> mq.v1.FetchedPartition
 	16, // 28: mq.v1.ConsumeResponse.committed:type_name -> mq.v1.CommitResult
 	15, // 29: mq.v1.ConsumeResponse.offset_reset:type_name -> mq.v1.OffsetReset
 	9,  // 30: mq.v1.Assigned.added:type_name -> mq.v1.CommittedOffset
-	45, // 31: mq.v1.Revoked.partitions:type_name -> mq.v1.TopicPartition
-	45, // 32: mq.v1.OffsetReset.topic_partition:type_name -> mq.v1.TopicPartition
-	53, // 33: mq.v1.CommitResult.error:type_name -> mq.v1.ItemError
-	18, // 34: mq.v1.GroupHeartbeatRequest.subscription:type_name -> mq.v1.Subscription
-	20, // 35: mq.v1.GroupHeartbeatRequest.owned:type_name -> mq.v1.Assignment
-	11, // 36: mq.v1.GroupHeartbeatRequest.leave:type_name -> mq.v1.Leave
-	20, // 37: mq.v1.GroupHeartbeatResponse.assignment:type_name -> mq.v1.Assignment
-	45, // 38: mq.v1.GroupHeartbeatResponse.new_partitions:type_name -> mq.v1.TopicPartition
-	45, // 39: mq.v1.Assignment.partitions:type_name -> mq.v1.TopicPartition
-	9,  // 40: mq.v1.CommitOffsetsRequest.offsets:type_name -> mq.v1.CommittedOffset
-	45, // 41: mq.v1.FetchOffsetsRequest.partitions:type_name -> mq.v1.TopicPartition
-	9,  // 42: mq.v1.FetchOffsetsResponse.offsets:type_name -> mq.v1.CommittedOffset
-	27, // 43: mq.v1.ListGroupsResponse.groups:type_name -> mq.v1.GroupSummary
-	0,  // 44: mq.v1.GroupSummary.state:type_name -> mq.v1.GroupState
-	1,  // 45: mq.v1.GroupSummary.kind:type_name -> mq.v1.GroupKind
-	54, // 46: mq.v1.GroupSummary.changed_at:type_name -> google.protobuf.Timestamp
-	27, // 47: mq.v1.DescribeGroupResponse.summary:type_name -> mq.v1.GroupSummary
-	30, // 48: mq.v1.DescribeGroupResponse.members:type_name -> mq.v1.GroupMember
-	31, // 49: mq.v1.DescribeGroupResponse.partitions:type_name -> mq.v1.GroupLag
-	20, // 50: mq.v1.GroupMember.assignment:type_name -> mq.v1.Assignment
-	20, // 51: mq.v1.GroupMember.revoking:type_name -> mq.v1.Assignment
-	18, // 52: mq.v1.GroupMember.subscription:type_name -> mq.v1.Subscription
-	54, // 53: mq.v1.GroupMember.joined_at:type_name -> google.protobuf.Timestamp
-	45, // 54: mq.v1.GroupLag.topic_partition:type_name -> mq.v1.TopicPartition
-	54, // 55: mq.v1.GroupLag.committed_at:type_name -> google.protobuf.Timestamp
-	55, // 56: mq.v1.SeekGroupRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
-	36, // 57: mq.v1.SeekGroupResponse.changes:type_name -> mq.v1.OffsetChange
-	36, // 58: mq.v1.UndoSeekResponse.changes:type_name -> mq.v1.OffsetChange
-	45, // 59: mq.v1.OffsetChange.topic_partition:type_name -> mq.v1.TopicPartition
-	54, // 60: mq.v1.OffsetChange.committed_at:type_name -> google.protobuf.Timestamp
-	45, // 61: mq.v1.ListGroupHistoryRequest.topic_partition:type_name -> mq.v1.TopicPartition
-	36, // 62: mq.v1.ListGroupHistoryResponse.changes:type_name -> mq.v1.OffsetChange
-	30, // 63: mq.v1.RemoveMemberResponse.member:type_name -> mq.v1.GroupMember
-	9,  // 64: mq.v1.DeleteGroupResponse.offsets:type_name -> mq.v1.CommittedOffset
-	2,  // 65: mq.v1.GroupService.Receive:input_type -> mq.v1.ReceiveRequest
-	6,  // 66: mq.v1.GroupService.Consume:input_type -> mq.v1.ConsumeRequest
-	17, // 67: mq.v1.GroupService.GroupHeartbeat:input_type -> mq.v1.GroupHeartbeatRequest
-	21, // 68: mq.v1.GroupService.CommitOffsets:input_type -> mq.v1.CommitOffsetsRequest
-	23, // 69: mq.v1.GroupService.FetchOffsets:input_type -> mq.v1.FetchOffsetsRequest
-	25, // 70: mq.v1.GroupService.ListGroups:input_type -> mq.v1.ListGroupsRequest
-	28, // 71: mq.v1.GroupService.DescribeGroup:input_type -> mq.v1.DescribeGroupRequest
-	32, // 72: mq.v1.GroupService.SeekGroup:input_type -> mq.v1.SeekGroupRequest
-	34, // 73: mq.v1.GroupService.UndoSeek:input_type -> mq.v1.UndoSeekRequest
-	37, // 74: mq.v1.GroupService.ListGroupHistory:input_type -> mq.v1.ListGroupHistoryRequest
-	39, // 75: mq.v1.GroupService.RemoveMember:input_type -> mq.v1.RemoveMemberRequest
-	41, // 76: mq.v1.GroupService.DeleteGroup:input_type -> mq.v1.DeleteGroupRequest
-	5,  // 77: mq.v1.GroupService.Receive:output_type -> mq.v1.ReceiveResponse
-	12, // 78: mq.v1.GroupService.Consume:output_type -> mq.v1.ConsumeResponse
-	19, // 79: mq.v1.GroupService.GroupHeartbeat:output_type -> mq.v1.GroupHeartbeatResponse
-	22, // 80: mq.v1.GroupService.CommitOffsets:output_type -> mq.v1.CommitOffsetsResponse
-	24, // 81: mq.v1.GroupService.FetchOffsets:output_type -> mq.v1.FetchOffsetsResponse
-	26, // 82: mq.v1.GroupService.ListGroups:output_type -> mq.v1.ListGroupsResponse
-	29, // 83: mq.v1.GroupService.DescribeGroup:output_type -> mq.v1.DescribeGroupResponse
-	33, // 84: mq.v1.GroupService.SeekGroup:output_type -> mq.v1.SeekGroupResponse
-	35, // 85: mq.v1.GroupService.UndoSeek:output_type -> mq.v1.UndoSeekResponse
-	38, // 86: mq.v1.GroupService.ListGroupHistory:output_type -> mq.v1.ListGroupHistoryResponse
-	40, // 87: mq.v1.GroupService.RemoveMember:output_type -> mq.v1.RemoveMemberResponse
-	42, // 88: mq.v1.GroupService.DeleteGroup:output_type -> mq.v1.DeleteGroupResponse
-	77, // [77:89] is the sub-list for method output_type
-	65, // [65:77] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	43, // 31: mq.v1.Revoked.partitions:type_name -> mq.v1.TopicPartition
+	43, // 32: mq.v1.OffsetReset.topic_partition:type_name -> mq.v1.TopicPartition
+	51, // 33: mq.v1.CommitResult.error:type_name -> mq.v1.ItemError
+	43, // 34: mq.v1.Assignment.partitions:type_name -> mq.v1.TopicPartition
+	9,  // 35: mq.v1.CommitOffsetsRequest.offsets:type_name -> mq.v1.CommittedOffset
+	43, // 36: mq.v1.FetchOffsetsRequest.partitions:type_name -> mq.v1.TopicPartition
+	9,  // 37: mq.v1.FetchOffsetsResponse.offsets:type_name -> mq.v1.CommittedOffset
+	25, // 38: mq.v1.ListGroupsResponse.groups:type_name -> mq.v1.GroupSummary
+	0,  // 39: mq.v1.GroupSummary.state:type_name -> mq.v1.GroupState
+	1,  // 40: mq.v1.GroupSummary.kind:type_name -> mq.v1.GroupKind
+	52, // 41: mq.v1.GroupSummary.changed_at:type_name -> google.protobuf.Timestamp
+	25, // 42: mq.v1.DescribeGroupResponse.summary:type_name -> mq.v1.GroupSummary
+	28, // 43: mq.v1.DescribeGroupResponse.members:type_name -> mq.v1.GroupMember
+	29, // 44: mq.v1.DescribeGroupResponse.partitions:type_name -> mq.v1.GroupLag
+	18, // 45: mq.v1.GroupMember.assignment:type_name -> mq.v1.Assignment
+	18, // 46: mq.v1.GroupMember.revoking:type_name -> mq.v1.Assignment
+	17, // 47: mq.v1.GroupMember.subscription:type_name -> mq.v1.Subscription
+	52, // 48: mq.v1.GroupMember.joined_at:type_name -> google.protobuf.Timestamp
+	43, // 49: mq.v1.GroupLag.topic_partition:type_name -> mq.v1.TopicPartition
+	52, // 50: mq.v1.GroupLag.committed_at:type_name -> google.protobuf.Timestamp
+	53, // 51: mq.v1.SeekGroupRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
+	34, // 52: mq.v1.SeekGroupResponse.changes:type_name -> mq.v1.OffsetChange
+	34, // 53: mq.v1.UndoSeekResponse.changes:type_name -> mq.v1.OffsetChange
+	43, // 54: mq.v1.OffsetChange.topic_partition:type_name -> mq.v1.TopicPartition
+	52, // 55: mq.v1.OffsetChange.committed_at:type_name -> google.protobuf.Timestamp
+	43, // 56: mq.v1.ListGroupHistoryRequest.topic_partition:type_name -> mq.v1.TopicPartition
+	34, // 57: mq.v1.ListGroupHistoryResponse.changes:type_name -> mq.v1.OffsetChange
+	28, // 58: mq.v1.RemoveMemberResponse.member:type_name -> mq.v1.GroupMember
+	9,  // 59: mq.v1.DeleteGroupResponse.offsets:type_name -> mq.v1.CommittedOffset
+	2,  // 60: mq.v1.GroupService.Receive:input_type -> mq.v1.ReceiveRequest
+	6,  // 61: mq.v1.GroupService.Consume:input_type -> mq.v1.ConsumeRequest
+	19, // 62: mq.v1.GroupService.CommitOffsets:input_type -> mq.v1.CommitOffsetsRequest
+	21, // 63: mq.v1.GroupService.FetchOffsets:input_type -> mq.v1.FetchOffsetsRequest
+	23, // 64: mq.v1.GroupService.ListGroups:input_type -> mq.v1.ListGroupsRequest
+	26, // 65: mq.v1.GroupService.DescribeGroup:input_type -> mq.v1.DescribeGroupRequest
+	30, // 66: mq.v1.GroupService.SeekGroup:input_type -> mq.v1.SeekGroupRequest
+	32, // 67: mq.v1.GroupService.UndoSeek:input_type -> mq.v1.UndoSeekRequest
+	35, // 68: mq.v1.GroupService.ListGroupHistory:input_type -> mq.v1.ListGroupHistoryRequest
+	37, // 69: mq.v1.GroupService.RemoveMember:input_type -> mq.v1.RemoveMemberRequest
+	39, // 70: mq.v1.GroupService.DeleteGroup:input_type -> mq.v1.DeleteGroupRequest
+	5,  // 71: mq.v1.GroupService.Receive:output_type -> mq.v1.ReceiveResponse
+	12, // 72: mq.v1.GroupService.Consume:output_type -> mq.v1.ConsumeResponse
+	20, // 73: mq.v1.GroupService.CommitOffsets:output_type -> mq.v1.CommitOffsetsResponse
+	22, // 74: mq.v1.GroupService.FetchOffsets:output_type -> mq.v1.FetchOffsetsResponse
+	24, // 75: mq.v1.GroupService.ListGroups:output_type -> mq.v1.ListGroupsResponse
+	27, // 76: mq.v1.GroupService.DescribeGroup:output_type -> mq.v1.DescribeGroupResponse
+	31, // 77: mq.v1.GroupService.SeekGroup:output_type -> mq.v1.SeekGroupResponse
+	33, // 78: mq.v1.GroupService.UndoSeek:output_type -> mq.v1.UndoSeekResponse
+	36, // 79: mq.v1.GroupService.ListGroupHistory:output_type -> mq.v1.ListGroupHistoryResponse
+	38, // 80: mq.v1.GroupService.RemoveMember:output_type -> mq.v1.RemoveMemberResponse
+	40, // 81: mq.v1.GroupService.DeleteGroup:output_type -> mq.v1.DeleteGroupResponse
+	71, // [71:82] is the sub-list for method output_type
+	60, // [60:71] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_group_service_proto_init() }
@@ -3554,7 +3313,7 @@ func file_mq_v1_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_group_service_proto_rawDesc), len(file_mq_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   41,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,7 +21,6 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	GroupService_Receive_FullMethodName          = "/mq.v1.GroupService/Receive"
 	GroupService_Consume_FullMethodName          = "/mq.v1.GroupService/Consume"
-	GroupService_GroupHeartbeat_FullMethodName   = "/mq.v1.GroupService/GroupHeartbeat"
 	GroupService_CommitOffsets_FullMethodName    = "/mq.v1.GroupService/CommitOffsets"
 	GroupService_FetchOffsets_FullMethodName     = "/mq.v1.GroupService/FetchOffsets"
 	GroupService_ListGroups_FullMethodName       = "/mq.v1.GroupService/ListGroups"
@@ -79,11 +78,6 @@ type GroupServiceClient interface {
 	// For: libraries.
 	// Needs: read group, read topic.
 	Consume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConsumeRequest, ConsumeResponse], error)
-	// Joins a group and reconciles assignments as in KIP-848, for clients that read records with ConsumerService.
-	// It may be repeated after any failure. After UNKNOWN_MEMBER or FENCED_EPOCH, stop reading and join again.
-	// For: libraries.
-	// Needs: read group, read topic.
-	GroupHeartbeat(ctx context.Context, in *GroupHeartbeatRequest, opts ...grpc.CallOption) (*GroupHeartbeatResponse, error)
 	// Commits all offsets, or none of them if there is an error. After OUTCOME_UNKNOWN, send it again, or the next one.
 	// At worst the first one arrives last, and the next member reads some records again.
 	// For: libraries.
@@ -159,16 +153,6 @@ func (c *groupServiceClient) Consume(ctx context.Context, opts ...grpc.CallOptio
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type GroupService_ConsumeClient = grpc.BidiStreamingClient[ConsumeRequest, ConsumeResponse]
-
-func (c *groupServiceClient) GroupHeartbeat(ctx context.Context, in *GroupHeartbeatRequest, opts ...grpc.CallOption) (*GroupHeartbeatResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(GroupHeartbeatResponse)
-	err := c.cc.Invoke(ctx, GroupService_GroupHeartbeat_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
 
 func (c *groupServiceClient) CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -306,11 +290,6 @@ type GroupServiceServer interface {
 	// For: libraries.
 	// Needs: read group, read topic.
 	Consume(grpc.BidiStreamingServer[ConsumeRequest, ConsumeResponse]) error
-	// Joins a group and reconciles assignments as in KIP-848, for clients that read records with ConsumerService.
-	// It may be repeated after any failure. After UNKNOWN_MEMBER or FENCED_EPOCH, stop reading and join again.
-	// For: libraries.
-	// Needs: read group, read topic.
-	GroupHeartbeat(context.Context, *GroupHeartbeatRequest) (*GroupHeartbeatResponse, error)
 	// Commits all offsets, or none of them if there is an error. After OUTCOME_UNKNOWN, send it again, or the next one.
 	// At worst the first one arrives last, and the next member reads some records again.
 	// For: libraries.
@@ -366,9 +345,6 @@ func (UnimplementedGroupServiceServer) Receive(grpc.BidiStreamingServer[ReceiveR
 }
 func (UnimplementedGroupServiceServer) Consume(grpc.BidiStreamingServer[ConsumeRequest, ConsumeResponse]) error {
 	return status.Error(codes.Unimplemented, "method Consume not implemented")
-}
-func (UnimplementedGroupServiceServer) GroupHeartbeat(context.Context, *GroupHeartbeatRequest) (*GroupHeartbeatResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method GroupHeartbeat not implemented")
 }
 func (UnimplementedGroupServiceServer) CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CommitOffsets not implemented")
@@ -431,24 +407,6 @@ func _GroupService_Consume_Handler(srv interface{}, stream grpc.ServerStream) er
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type GroupService_ConsumeServer = grpc.BidiStreamingServer[ConsumeRequest, ConsumeResponse]
-
-func _GroupService_GroupHeartbeat_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(GroupHeartbeatRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(GroupServiceServer).GroupHeartbeat(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: GroupService_GroupHeartbeat_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(GroupServiceServer).GroupHeartbeat(ctx, req.(*GroupHeartbeatRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
 
 func _GroupService_CommitOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CommitOffsetsRequest)
@@ -619,10 +577,6 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "mq.v1.GroupService",
 	HandlerType: (*GroupServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "GroupHeartbeat",
-			Handler:    _GroupService_GroupHeartbeat_Handler,
-		},
 		{
 			MethodName: "CommitOffsets",
 			Handler:    _GroupService_CommitOffsets_Handler,

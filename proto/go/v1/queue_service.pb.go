@@ -688,7 +688,6 @@ func (x *AcknowledgeResponse) GetFailures() []*AckFailure {
 	return nil
 }
 
-// The messages of Work extend those of StreamingPull, and must keep their field numbers.
 type WorkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Action:
@@ -1320,260 +1319,6 @@ func (*WorkReclaim) Descriptor() ([]byte, []int) {
 	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{15}
 }
 
-type StreamingPullRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Types that are valid to be assigned to Action:
-	//
-	//	*StreamingPullRequest_Start
-	//	*StreamingPullRequest_Ack
-	//	*StreamingPullRequest_Stop
-	//	*StreamingPullRequest_Limit
-	Action        isStreamingPullRequest_Action `protobuf_oneof:"action"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *StreamingPullRequest) Reset() {
-	*x = StreamingPullRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *StreamingPullRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*StreamingPullRequest) ProtoMessage() {}
-
-func (x *StreamingPullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use StreamingPullRequest.ProtoReflect.Descriptor instead.
-func (*StreamingPullRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *StreamingPullRequest) GetAction() isStreamingPullRequest_Action {
-	if x != nil {
-		return x.Action
-	}
-	return nil
-}
-
-func (x *StreamingPullRequest) GetStart() *StreamingPullStart {
-	if x != nil {
-		if x, ok := x.Action.(*StreamingPullRequest_Start); ok {
-			return x.Start
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullRequest) GetAck() *StreamingAck {
-	if x != nil {
-		if x, ok := x.Action.(*StreamingPullRequest_Ack); ok {
-			return x.Ack
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullRequest) GetStop() *StreamingPullStop {
-	if x != nil {
-		if x, ok := x.Action.(*StreamingPullRequest_Stop); ok {
-			return x.Stop
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullRequest) GetLimit() *StreamingPullLimit {
-	if x != nil {
-		if x, ok := x.Action.(*StreamingPullRequest_Limit); ok {
-			return x.Limit
-		}
-	}
-	return nil
-}
-
-type isStreamingPullRequest_Action interface {
-	isStreamingPullRequest_Action()
-}
-
-type StreamingPullRequest_Start struct {
-	Start *StreamingPullStart `protobuf:"bytes,1,opt,name=start,proto3,oneof"` // the first message, and no other
-}
-
-type StreamingPullRequest_Ack struct {
-	Ack *StreamingAck `protobuf:"bytes,2,opt,name=ack,proto3,oneof"`
-}
-
-type StreamingPullRequest_Stop struct {
-	Stop *StreamingPullStop `protobuf:"bytes,3,opt,name=stop,proto3,oneof"`
-}
-
-type StreamingPullRequest_Limit struct {
-	Limit *StreamingPullLimit `protobuf:"bytes,4,opt,name=limit,proto3,oneof"` // only if `started` has said takes_limits
-}
-
-func (*StreamingPullRequest_Start) isStreamingPullRequest_Action() {}
-
-func (*StreamingPullRequest_Ack) isStreamingPullRequest_Action() {}
-
-func (*StreamingPullRequest_Stop) isStreamingPullRequest_Action() {}
-
-func (*StreamingPullRequest_Limit) isStreamingPullRequest_Action() {}
-
-type StreamingPullStart struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Group  string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Topics []string               `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"` // 1 to 100
-	// How many records the stream may hold at once (AMQP's prefetch count): up to 65,536; 0: 100. Their locks run from
-	// when the broker sends them, so ask for no more than can be processed within lock_ms.
-	MaxOutstandingRecords int32   `protobuf:"varint,3,opt,name=max_outstanding_records,json=maxOutstandingRecords,proto3" json:"max_outstanding_records,omitempty"`
-	MaxOutstandingBytes   int64   `protobuf:"varint,4,opt,name=max_outstanding_bytes,json=maxOutstandingBytes,proto3" json:"max_outstanding_bytes,omitempty"` // 0: no limit; a single record may be larger
-	LockMs                int32   `protobuf:"varint,5,opt,name=lock_ms,json=lockMs,proto3" json:"lock_ms,omitempty"`                                          // 0: the queue's lock.ms
-	FirstLimit            *int32  `protobuf:"varint,6,opt,name=first_limit,json=firstLimit,proto3,oneof" json:"first_limit,omitempty"`                        // as if a StreamingPullLimit had come before the first record
-	Filter                *string `protobuf:"bytes,7,opt,name=filter,proto3,oneof" json:"filter,omitempty"`                                                   // as in PullRequest
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
-}
-
-func (x *StreamingPullStart) Reset() {
-	*x = StreamingPullStart{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *StreamingPullStart) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*StreamingPullStart) ProtoMessage() {}
-
-func (x *StreamingPullStart) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use StreamingPullStart.ProtoReflect.Descriptor instead.
-func (*StreamingPullStart) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *StreamingPullStart) GetGroup() string {
-	if x != nil {
-		return x.Group
-	}
-	return ""
-}
-
-func (x *StreamingPullStart) GetTopics() []string {
-	if x != nil {
-		return x.Topics
-	}
-	return nil
-}
-
-func (x *StreamingPullStart) GetMaxOutstandingRecords() int32 {
-	if x != nil {
-		return x.MaxOutstandingRecords
-	}
-	return 0
-}
-
-func (x *StreamingPullStart) GetMaxOutstandingBytes() int64 {
-	if x != nil {
-		return x.MaxOutstandingBytes
-	}
-	return 0
-}
-
-func (x *StreamingPullStart) GetLockMs() int32 {
-	if x != nil {
-		return x.LockMs
-	}
-	return 0
-}
-
-func (x *StreamingPullStart) GetFirstLimit() int32 {
-	if x != nil && x.FirstLimit != nil {
-		return *x.FirstLimit
-	}
-	return 0
-}
-
-func (x *StreamingPullStart) GetFilter() string {
-	if x != nil && x.Filter != nil {
-		return *x.Filter
-	}
-	return ""
-}
-
-// Changes how many records the stream may hold at once, up to the number in `start`. Those that it holds stay locked,
-// and a few more may be on their way. 0 pauses the stream: unlike `stop`, it stays the queue's single consumer.
-type StreamingPullLimit struct {
-	state                 protoimpl.MessageState `protogen:"open.v1"`
-	MaxOutstandingRecords int32                  `protobuf:"varint,1,opt,name=max_outstanding_records,json=maxOutstandingRecords,proto3" json:"max_outstanding_records,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
-}
-
-func (x *StreamingPullLimit) Reset() {
-	*x = StreamingPullLimit{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *StreamingPullLimit) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*StreamingPullLimit) ProtoMessage() {}
-
-func (x *StreamingPullLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use StreamingPullLimit.ProtoReflect.Descriptor instead.
-func (*StreamingPullLimit) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{18}
-}
-
-func (x *StreamingPullLimit) GetMaxOutstandingRecords() int32 {
-	if x != nil {
-		return x.MaxOutstandingRecords
-	}
-	return 0
-}
-
 type StreamingAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CorrelationId int64                  `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"` // any number; see AckResult
@@ -1584,7 +1329,7 @@ type StreamingAck struct {
 
 func (x *StreamingAck) Reset() {
 	*x = StreamingAck{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1596,7 +1341,7 @@ func (x *StreamingAck) String() string {
 func (*StreamingAck) ProtoMessage() {}
 
 func (x *StreamingAck) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1609,7 +1354,7 @@ func (x *StreamingAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingAck.ProtoReflect.Descriptor instead.
 func (*StreamingAck) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{19}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StreamingAck) GetCorrelationId() int64 {
@@ -1635,7 +1380,7 @@ type StreamingPullStop struct {
 
 func (x *StreamingPullStop) Reset() {
 	*x = StreamingPullStop{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1392,7 @@ func (x *StreamingPullStop) String() string {
 func (*StreamingPullStop) ProtoMessage() {}
 
 func (x *StreamingPullStop) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,173 +1405,7 @@ func (x *StreamingPullStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingPullStop.ProtoReflect.Descriptor instead.
 func (*StreamingPullStop) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{20}
-}
-
-type StreamingPullResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Types that are valid to be assigned to Event:
-	//
-	//	*StreamingPullResponse_Started
-	//	*StreamingPullResponse_Locked
-	//	*StreamingPullResponse_Acked
-	//	*StreamingPullResponse_Stopped
-	Event         isStreamingPullResponse_Event `protobuf_oneof:"event"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *StreamingPullResponse) Reset() {
-	*x = StreamingPullResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *StreamingPullResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*StreamingPullResponse) ProtoMessage() {}
-
-func (x *StreamingPullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use StreamingPullResponse.ProtoReflect.Descriptor instead.
-func (*StreamingPullResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{21}
-}
-
-func (x *StreamingPullResponse) GetEvent() isStreamingPullResponse_Event {
-	if x != nil {
-		return x.Event
-	}
-	return nil
-}
-
-func (x *StreamingPullResponse) GetStarted() *StreamingPullStarted {
-	if x != nil {
-		if x, ok := x.Event.(*StreamingPullResponse_Started); ok {
-			return x.Started
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullResponse) GetLocked() *LockedRecords {
-	if x != nil {
-		if x, ok := x.Event.(*StreamingPullResponse_Locked); ok {
-			return x.Locked
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullResponse) GetAcked() *AckResult {
-	if x != nil {
-		if x, ok := x.Event.(*StreamingPullResponse_Acked); ok {
-			return x.Acked
-		}
-	}
-	return nil
-}
-
-func (x *StreamingPullResponse) GetStopped() *StreamingPullStopped {
-	if x != nil {
-		if x, ok := x.Event.(*StreamingPullResponse_Stopped); ok {
-			return x.Stopped
-		}
-	}
-	return nil
-}
-
-type isStreamingPullResponse_Event interface {
-	isStreamingPullResponse_Event()
-}
-
-type StreamingPullResponse_Started struct {
-	Started *StreamingPullStarted `protobuf:"bytes,1,opt,name=started,proto3,oneof"` // the first message: the queues exist
-}
-
-type StreamingPullResponse_Locked struct {
-	Locked *LockedRecords `protobuf:"bytes,2,opt,name=locked,proto3,oneof"`
-}
-
-type StreamingPullResponse_Acked struct {
-	Acked *AckResult `protobuf:"bytes,3,opt,name=acked,proto3,oneof"`
-}
-
-type StreamingPullResponse_Stopped struct {
-	Stopped *StreamingPullStopped `protobuf:"bytes,4,opt,name=stopped,proto3,oneof"` // no records follow
-}
-
-func (*StreamingPullResponse_Started) isStreamingPullResponse_Event() {}
-
-func (*StreamingPullResponse_Locked) isStreamingPullResponse_Event() {}
-
-func (*StreamingPullResponse_Acked) isStreamingPullResponse_Event() {}
-
-func (*StreamingPullResponse_Stopped) isStreamingPullResponse_Event() {}
-
-type StreamingPullStarted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TakesLimits   bool                   `protobuf:"varint,1,opt,name=takes_limits,json=takesLimits,proto3" json:"takes_limits,omitempty"`    // false: the broker is older than StreamingPullLimit, and has ignored first_limit
-	TakesFilters  bool                   `protobuf:"varint,2,opt,name=takes_filters,json=takesFilters,proto3" json:"takes_filters,omitempty"` // false: the broker is older than filters, and has ignored `filter`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *StreamingPullStarted) Reset() {
-	*x = StreamingPullStarted{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *StreamingPullStarted) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*StreamingPullStarted) ProtoMessage() {}
-
-func (x *StreamingPullStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use StreamingPullStarted.ProtoReflect.Descriptor instead.
-func (*StreamingPullStarted) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
-}
-
-func (x *StreamingPullStarted) GetTakesLimits() bool {
-	if x != nil {
-		return x.TakesLimits
-	}
-	return false
-}
-
-func (x *StreamingPullStarted) GetTakesFilters() bool {
-	if x != nil {
-		return x.TakesFilters
-	}
-	return false
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{17}
 }
 
 type StreamingPullStopped struct {
@@ -1837,7 +1416,7 @@ type StreamingPullStopped struct {
 
 func (x *StreamingPullStopped) Reset() {
 	*x = StreamingPullStopped{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1428,7 @@ func (x *StreamingPullStopped) String() string {
 func (*StreamingPullStopped) ProtoMessage() {}
 
 func (x *StreamingPullStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1441,7 @@ func (x *StreamingPullStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingPullStopped.ProtoReflect.Descriptor instead.
 func (*StreamingPullStopped) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{18}
 }
 
 // The result of all StreamingAcks up to one. So a worker that receives slowly gets fewer results, and can go on
@@ -1877,7 +1456,7 @@ type AckResult struct {
 
 func (x *AckResult) Reset() {
 	*x = AckResult{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +1468,7 @@ func (x *AckResult) String() string {
 func (*AckResult) ProtoMessage() {}
 
 func (x *AckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +1481,7 @@ func (x *AckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResult.ProtoReflect.Descriptor instead.
 func (*AckResult) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AckResult) GetCorrelationId() int64 {
@@ -1933,7 +1512,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +1524,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +1537,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PeekRequest) GetTopic() string {
@@ -2013,7 +1592,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +1604,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +1617,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PeekResponse) GetRecords() []*QueuedRecord {
@@ -2074,7 +1653,7 @@ type QueuedRecord struct {
 
 func (x *QueuedRecord) Reset() {
 	*x = QueuedRecord{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +1665,7 @@ func (x *QueuedRecord) String() string {
 func (*QueuedRecord) ProtoMessage() {}
 
 func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +1678,7 @@ func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecord.ProtoReflect.Descriptor instead.
 func (*QueuedRecord) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueuedRecord) GetOffset() int64 {
@@ -2191,7 +1770,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +1782,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +1795,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelRequest) GetTopic() string {
@@ -2256,7 +1835,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +1847,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +1860,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelResponse) GetRecordCount() int64 {
@@ -2303,7 +1882,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +1894,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +1907,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RedriveRequest) GetTopic() string {
@@ -2368,7 +1947,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +1959,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +1972,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RedriveResponse) GetRecordCount() int64 {
@@ -2415,7 +1994,7 @@ type ReleaseLocksRequest struct {
 
 func (x *ReleaseLocksRequest) Reset() {
 	*x = ReleaseLocksRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2006,7 @@ func (x *ReleaseLocksRequest) String() string {
 func (*ReleaseLocksRequest) ProtoMessage() {}
 
 func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2019,7 @@ func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReleaseLocksRequest) GetTopic() string {
@@ -2480,7 +2059,7 @@ type ReleaseLocksResponse struct {
 
 func (x *ReleaseLocksResponse) Reset() {
 	*x = ReleaseLocksResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2071,7 @@ func (x *ReleaseLocksResponse) String() string {
 func (*ReleaseLocksResponse) ProtoMessage() {}
 
 func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2084,7 @@ func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReleaseLocksResponse) GetRecordCount() int64 {
@@ -2527,7 +2106,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2118,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2131,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PurgeRequest) GetTopic() string {
@@ -2592,7 +2171,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2183,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2196,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PurgeResponse) GetRecordCount() int64 {
@@ -2639,7 +2218,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2230,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2243,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Queue) GetTopic() string {
@@ -2706,7 +2285,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +2297,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +2310,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -2765,7 +2344,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2356,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2369,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -2817,7 +2396,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2408,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2421,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -2871,7 +2450,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +2462,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +2475,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2941,7 +2520,7 @@ type DeadLetterRoute struct {
 
 func (x *DeadLetterRoute) Reset() {
 	*x = DeadLetterRoute{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +2532,7 @@ func (x *DeadLetterRoute) String() string {
 func (*DeadLetterRoute) ProtoMessage() {}
 
 func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +2545,7 @@ func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRoute.ProtoReflect.Descriptor instead.
 func (*DeadLetterRoute) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeadLetterRoute) GetTopic() string {
@@ -3036,7 +2615,7 @@ type QueuePartition struct {
 
 func (x *QueuePartition) Reset() {
 	*x = QueuePartition{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +2627,7 @@ func (x *QueuePartition) String() string {
 func (*QueuePartition) ProtoMessage() {}
 
 func (x *QueuePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +2640,7 @@ func (x *QueuePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartition.ProtoReflect.Descriptor instead.
 func (*QueuePartition) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QueuePartition) GetPartition() int32 {
@@ -3215,7 +2794,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +2806,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +2819,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *QueueConsumer) GetLabel() string {
@@ -3274,7 +2853,7 @@ type ExplainQueueRequest struct {
 
 func (x *ExplainQueueRequest) Reset() {
 	*x = ExplainQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +2865,7 @@ func (x *ExplainQueueRequest) String() string {
 func (*ExplainQueueRequest) ProtoMessage() {}
 
 func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +2878,7 @@ func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueRequest.ProtoReflect.Descriptor instead.
 func (*ExplainQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ExplainQueueRequest) GetTopic() string {
@@ -3325,7 +2904,7 @@ type ExplainQueueResponse struct {
 
 func (x *ExplainQueueResponse) Reset() {
 	*x = ExplainQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +2916,7 @@ func (x *ExplainQueueResponse) String() string {
 func (*ExplainQueueResponse) ProtoMessage() {}
 
 func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +2929,7 @@ func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueResponse.ProtoReflect.Descriptor instead.
 func (*ExplainQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{45}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExplainQueueResponse) GetFindings() []*HealthFinding {
@@ -3376,7 +2955,7 @@ type ConfigureQueueRequest struct {
 
 func (x *ConfigureQueueRequest) Reset() {
 	*x = ConfigureQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +2967,7 @@ func (x *ConfigureQueueRequest) String() string {
 func (*ConfigureQueueRequest) ProtoMessage() {}
 
 func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +2980,7 @@ func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{46}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ConfigureQueueRequest) GetTopic() string {
@@ -3457,7 +3036,7 @@ type ConfigureQueueResponse struct {
 
 func (x *ConfigureQueueResponse) Reset() {
 	*x = ConfigureQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[47]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3048,7 @@ func (x *ConfigureQueueResponse) String() string {
 func (*ConfigureQueueResponse) ProtoMessage() {}
 
 func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[47]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3061,7 @@ func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{47}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ConfigureQueueResponse) GetQueue() *Queue {
@@ -3516,7 +3095,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[48]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3107,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[48]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3120,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{48}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeleteQueueRequest) GetTopic() string {
@@ -3566,7 +3145,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[49]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3157,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[49]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3170,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{49}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
 }
 
 var File_mq_v1_queue_service_proto protoreflect.FileDescriptor
@@ -3685,40 +3264,12 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x05event\"=\n" +
 	"\vWorkStarted\x12\"\n" +
 	"\rqueue_lock_ms\x18\x03 \x01(\x05R\vqueueLockMsJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"\r\n" +
-	"\vWorkReclaim\"\xdf\x01\n" +
-	"\x14StreamingPullRequest\x121\n" +
-	"\x05start\x18\x01 \x01(\v2\x19.mq.v1.StreamingPullStartH\x00R\x05start\x12'\n" +
-	"\x03ack\x18\x02 \x01(\v2\x13.mq.v1.StreamingAckH\x00R\x03ack\x12.\n" +
-	"\x04stop\x18\x03 \x01(\v2\x18.mq.v1.StreamingPullStopH\x00R\x04stop\x121\n" +
-	"\x05limit\x18\x04 \x01(\v2\x19.mq.v1.StreamingPullLimitH\x00R\x05limitB\b\n" +
-	"\x06action\"\xa5\x02\n" +
-	"\x12StreamingPullStart\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
-	"\x06topics\x18\x02 \x03(\tR\x06topics\x126\n" +
-	"\x17max_outstanding_records\x18\x03 \x01(\x05R\x15maxOutstandingRecords\x122\n" +
-	"\x15max_outstanding_bytes\x18\x04 \x01(\x03R\x13maxOutstandingBytes\x12\x17\n" +
-	"\alock_ms\x18\x05 \x01(\x05R\x06lockMs\x12$\n" +
-	"\vfirst_limit\x18\x06 \x01(\x05H\x00R\n" +
-	"firstLimit\x88\x01\x01\x12\x1b\n" +
-	"\x06filter\x18\a \x01(\tH\x01R\x06filter\x88\x01\x01B\x0e\n" +
-	"\f_first_limitB\t\n" +
-	"\a_filter\"L\n" +
-	"\x12StreamingPullLimit\x126\n" +
-	"\x17max_outstanding_records\x18\x01 \x01(\x05R\x15maxOutstandingRecords\"U\n" +
+	"\vWorkReclaim\"U\n" +
 	"\fStreamingAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x03R\rcorrelationId\x12\x1e\n" +
 	"\x04acks\x18\x02 \x03(\v2\n" +
 	".mq.v1.AckR\x04acks\"\x13\n" +
-	"\x11StreamingPullStop\"\xec\x01\n" +
-	"\x15StreamingPullResponse\x127\n" +
-	"\astarted\x18\x01 \x01(\v2\x1b.mq.v1.StreamingPullStartedH\x00R\astarted\x12.\n" +
-	"\x06locked\x18\x02 \x01(\v2\x14.mq.v1.LockedRecordsH\x00R\x06locked\x12(\n" +
-	"\x05acked\x18\x03 \x01(\v2\x10.mq.v1.AckResultH\x00R\x05acked\x127\n" +
-	"\astopped\x18\x04 \x01(\v2\x1b.mq.v1.StreamingPullStoppedH\x00R\astoppedB\a\n" +
-	"\x05event\"^\n" +
-	"\x14StreamingPullStarted\x12!\n" +
-	"\ftakes_limits\x18\x01 \x01(\bR\vtakesLimits\x12#\n" +
-	"\rtakes_filters\x18\x02 \x01(\bR\ftakesFilters\"\x16\n" +
+	"\x11StreamingPullStop\"\x16\n" +
 	"\x14StreamingPullStopped\"a\n" +
 	"\tAckResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x03R\rcorrelationId\x12-\n" +
@@ -3894,12 +3445,11 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x14DEATH_CAUSE_REJECTED\x10\x01\x12\x19\n" +
 	"\x15DEATH_CAUSE_EXHAUSTED\x10\x02\x12\x17\n" +
 	"\x13DEATH_CAUSE_EXPIRED\x10\x03\x12\x18\n" +
-	"\x14DEATH_CAUSE_OVERFLOW\x10\x042\x96\a\n" +
+	"\x14DEATH_CAUSE_OVERFLOW\x10\x042\xc6\x06\n" +
 	"\fQueueService\x12/\n" +
 	"\x04Pull\x12\x12.mq.v1.PullRequest\x1a\x13.mq.v1.PullResponse\x12D\n" +
 	"\vAcknowledge\x12\x19.mq.v1.AcknowledgeRequest\x1a\x1a.mq.v1.AcknowledgeResponse\x123\n" +
-	"\x04Work\x12\x12.mq.v1.WorkRequest\x1a\x13.mq.v1.WorkResponse(\x010\x01\x12N\n" +
-	"\rStreamingPull\x12\x1b.mq.v1.StreamingPullRequest\x1a\x1c.mq.v1.StreamingPullResponse(\x010\x01\x12/\n" +
+	"\x04Work\x12\x12.mq.v1.WorkRequest\x1a\x13.mq.v1.WorkResponse(\x010\x01\x12/\n" +
 	"\x04Peek\x12\x12.mq.v1.PeekRequest\x1a\x13.mq.v1.PeekResponse\x125\n" +
 	"\x06Cancel\x12\x14.mq.v1.CancelRequest\x1a\x15.mq.v1.CancelResponse\x128\n" +
 	"\aRedrive\x12\x15.mq.v1.RedriveRequest\x1a\x16.mq.v1.RedriveResponse\x12G\n" +
@@ -3926,7 +3476,7 @@ func file_mq_v1_queue_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_queue_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_mq_v1_queue_service_proto_goTypes = []any{
 	(AckAction)(0),                 // 0: mq.v1.AckAction
 	(RecordState)(0),               // 1: mq.v1.RecordState
@@ -3947,135 +3497,120 @@ var file_mq_v1_queue_service_proto_goTypes = []any{
 	(*WorkResponse)(nil),           // 16: mq.v1.WorkResponse
 	(*WorkStarted)(nil),            // 17: mq.v1.WorkStarted
 	(*WorkReclaim)(nil),            // 18: mq.v1.WorkReclaim
-	(*StreamingPullRequest)(nil),   // 19: mq.v1.StreamingPullRequest
-	(*StreamingPullStart)(nil),     // 20: mq.v1.StreamingPullStart
-	(*StreamingPullLimit)(nil),     // 21: mq.v1.StreamingPullLimit
-	(*StreamingAck)(nil),           // 22: mq.v1.StreamingAck
-	(*StreamingPullStop)(nil),      // 23: mq.v1.StreamingPullStop
-	(*StreamingPullResponse)(nil),  // 24: mq.v1.StreamingPullResponse
-	(*StreamingPullStarted)(nil),   // 25: mq.v1.StreamingPullStarted
-	(*StreamingPullStopped)(nil),   // 26: mq.v1.StreamingPullStopped
-	(*AckResult)(nil),              // 27: mq.v1.AckResult
-	(*PeekRequest)(nil),            // 28: mq.v1.PeekRequest
-	(*PeekResponse)(nil),           // 29: mq.v1.PeekResponse
-	(*QueuedRecord)(nil),           // 30: mq.v1.QueuedRecord
-	(*CancelRequest)(nil),          // 31: mq.v1.CancelRequest
-	(*CancelResponse)(nil),         // 32: mq.v1.CancelResponse
-	(*RedriveRequest)(nil),         // 33: mq.v1.RedriveRequest
-	(*RedriveResponse)(nil),        // 34: mq.v1.RedriveResponse
-	(*ReleaseLocksRequest)(nil),    // 35: mq.v1.ReleaseLocksRequest
-	(*ReleaseLocksResponse)(nil),   // 36: mq.v1.ReleaseLocksResponse
-	(*PurgeRequest)(nil),           // 37: mq.v1.PurgeRequest
-	(*PurgeResponse)(nil),          // 38: mq.v1.PurgeResponse
-	(*Queue)(nil),                  // 39: mq.v1.Queue
-	(*ListQueuesRequest)(nil),      // 40: mq.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),     // 41: mq.v1.ListQueuesResponse
-	(*DescribeQueueRequest)(nil),   // 42: mq.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),  // 43: mq.v1.DescribeQueueResponse
-	(*DeadLetterRoute)(nil),        // 44: mq.v1.DeadLetterRoute
-	(*QueuePartition)(nil),         // 45: mq.v1.QueuePartition
-	(*QueueConsumer)(nil),          // 46: mq.v1.QueueConsumer
-	(*ExplainQueueRequest)(nil),    // 47: mq.v1.ExplainQueueRequest
-	(*ExplainQueueResponse)(nil),   // 48: mq.v1.ExplainQueueResponse
-	(*ConfigureQueueRequest)(nil),  // 49: mq.v1.ConfigureQueueRequest
-	(*ConfigureQueueResponse)(nil), // 50: mq.v1.ConfigureQueueResponse
-	(*DeleteQueueRequest)(nil),     // 51: mq.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),    // 52: mq.v1.DeleteQueueResponse
-	nil,                            // 53: mq.v1.Queue.ConfigsEntry
-	nil,                            // 54: mq.v1.QueuePartition.DiscardedByCauseEntry
-	nil,                            // 55: mq.v1.ConfigureQueueRequest.SetEntry
-	(*TopicPartition)(nil),         // 56: mq.v1.TopicPartition
-	(*Record)(nil),                 // 57: mq.v1.Record
-	(*ItemError)(nil),              // 58: mq.v1.ItemError
-	(*timestamppb.Timestamp)(nil),  // 59: google.protobuf.Timestamp
-	(*Config)(nil),                 // 60: mq.v1.Config
-	(*HealthFinding)(nil),          // 61: mq.v1.HealthFinding
+	(*StreamingAck)(nil),           // 19: mq.v1.StreamingAck
+	(*StreamingPullStop)(nil),      // 20: mq.v1.StreamingPullStop
+	(*StreamingPullStopped)(nil),   // 21: mq.v1.StreamingPullStopped
+	(*AckResult)(nil),              // 22: mq.v1.AckResult
+	(*PeekRequest)(nil),            // 23: mq.v1.PeekRequest
+	(*PeekResponse)(nil),           // 24: mq.v1.PeekResponse
+	(*QueuedRecord)(nil),           // 25: mq.v1.QueuedRecord
+	(*CancelRequest)(nil),          // 26: mq.v1.CancelRequest
+	(*CancelResponse)(nil),         // 27: mq.v1.CancelResponse
+	(*RedriveRequest)(nil),         // 28: mq.v1.RedriveRequest
+	(*RedriveResponse)(nil),        // 29: mq.v1.RedriveResponse
+	(*ReleaseLocksRequest)(nil),    // 30: mq.v1.ReleaseLocksRequest
+	(*ReleaseLocksResponse)(nil),   // 31: mq.v1.ReleaseLocksResponse
+	(*PurgeRequest)(nil),           // 32: mq.v1.PurgeRequest
+	(*PurgeResponse)(nil),          // 33: mq.v1.PurgeResponse
+	(*Queue)(nil),                  // 34: mq.v1.Queue
+	(*ListQueuesRequest)(nil),      // 35: mq.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),     // 36: mq.v1.ListQueuesResponse
+	(*DescribeQueueRequest)(nil),   // 37: mq.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),  // 38: mq.v1.DescribeQueueResponse
+	(*DeadLetterRoute)(nil),        // 39: mq.v1.DeadLetterRoute
+	(*QueuePartition)(nil),         // 40: mq.v1.QueuePartition
+	(*QueueConsumer)(nil),          // 41: mq.v1.QueueConsumer
+	(*ExplainQueueRequest)(nil),    // 42: mq.v1.ExplainQueueRequest
+	(*ExplainQueueResponse)(nil),   // 43: mq.v1.ExplainQueueResponse
+	(*ConfigureQueueRequest)(nil),  // 44: mq.v1.ConfigureQueueRequest
+	(*ConfigureQueueResponse)(nil), // 45: mq.v1.ConfigureQueueResponse
+	(*DeleteQueueRequest)(nil),     // 46: mq.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),    // 47: mq.v1.DeleteQueueResponse
+	nil,                            // 48: mq.v1.Queue.ConfigsEntry
+	nil,                            // 49: mq.v1.QueuePartition.DiscardedByCauseEntry
+	nil,                            // 50: mq.v1.ConfigureQueueRequest.SetEntry
+	(*TopicPartition)(nil),         // 51: mq.v1.TopicPartition
+	(*Record)(nil),                 // 52: mq.v1.Record
+	(*ItemError)(nil),              // 53: mq.v1.ItemError
+	(*timestamppb.Timestamp)(nil),  // 54: google.protobuf.Timestamp
+	(*Config)(nil),                 // 55: mq.v1.Config
+	(*HealthFinding)(nil),          // 56: mq.v1.HealthFinding
 }
 var file_mq_v1_queue_service_proto_depIdxs = []int32{
-	56, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
+	51, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
 	4,  // 1: mq.v1.LockedRecords.deliveries:type_name -> mq.v1.Delivery
-	57, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
+	52, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
 	0,  // 3: mq.v1.Ack.action:type_name -> mq.v1.AckAction
-	58, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
+	53, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
 	3,  // 5: mq.v1.PullResponse.locked:type_name -> mq.v1.LockedRecords
 	5,  // 6: mq.v1.AcknowledgeRequest.acks:type_name -> mq.v1.Ack
 	6,  // 7: mq.v1.AcknowledgeResponse.failures:type_name -> mq.v1.AckFailure
 	12, // 8: mq.v1.WorkRequest.start:type_name -> mq.v1.WorkStart
-	22, // 9: mq.v1.WorkRequest.ack:type_name -> mq.v1.StreamingAck
-	23, // 10: mq.v1.WorkRequest.stop:type_name -> mq.v1.StreamingPullStop
+	19, // 9: mq.v1.WorkRequest.ack:type_name -> mq.v1.StreamingAck
+	20, // 10: mq.v1.WorkRequest.stop:type_name -> mq.v1.StreamingPullStop
 	13, // 11: mq.v1.WorkRequest.limit:type_name -> mq.v1.WorkLimit
 	14, // 12: mq.v1.WorkRequest.close:type_name -> mq.v1.WorkClose
 	15, // 13: mq.v1.WorkRequest.heartbeat:type_name -> mq.v1.WorkHeartbeat
 	17, // 14: mq.v1.WorkResponse.started:type_name -> mq.v1.WorkStarted
 	3,  // 15: mq.v1.WorkResponse.locked:type_name -> mq.v1.LockedRecords
-	27, // 16: mq.v1.WorkResponse.acked:type_name -> mq.v1.AckResult
-	26, // 17: mq.v1.WorkResponse.stopped:type_name -> mq.v1.StreamingPullStopped
+	22, // 16: mq.v1.WorkResponse.acked:type_name -> mq.v1.AckResult
+	21, // 17: mq.v1.WorkResponse.stopped:type_name -> mq.v1.StreamingPullStopped
 	18, // 18: mq.v1.WorkResponse.reclaim:type_name -> mq.v1.WorkReclaim
-	20, // 19: mq.v1.StreamingPullRequest.start:type_name -> mq.v1.StreamingPullStart
-	22, // 20: mq.v1.StreamingPullRequest.ack:type_name -> mq.v1.StreamingAck
-	23, // 21: mq.v1.StreamingPullRequest.stop:type_name -> mq.v1.StreamingPullStop
-	21, // 22: mq.v1.StreamingPullRequest.limit:type_name -> mq.v1.StreamingPullLimit
-	5,  // 23: mq.v1.StreamingAck.acks:type_name -> mq.v1.Ack
-	25, // 24: mq.v1.StreamingPullResponse.started:type_name -> mq.v1.StreamingPullStarted
-	3,  // 25: mq.v1.StreamingPullResponse.locked:type_name -> mq.v1.LockedRecords
-	27, // 26: mq.v1.StreamingPullResponse.acked:type_name -> mq.v1.AckResult
-	26, // 27: mq.v1.StreamingPullResponse.stopped:type_name -> mq.v1.StreamingPullStopped
-	6,  // 28: mq.v1.AckResult.failures:type_name -> mq.v1.AckFailure
-	1,  // 29: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
-	30, // 30: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
-	57, // 31: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
-	58, // 32: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
-	1,  // 33: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
-	59, // 34: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
-	59, // 35: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
-	2,  // 36: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
-	53, // 37: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
-	39, // 38: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
-	39, // 39: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
-	60, // 40: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
-	45, // 41: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
-	44, // 42: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
-	58, // 43: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
-	59, // 44: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
-	46, // 45: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
-	54, // 46: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
-	61, // 47: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
-	55, // 48: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
-	39, // 49: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
-	60, // 50: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
-	7,  // 51: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
-	9,  // 52: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
-	11, // 53: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
-	19, // 54: mq.v1.QueueService.StreamingPull:input_type -> mq.v1.StreamingPullRequest
-	28, // 55: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
-	31, // 56: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
-	33, // 57: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
-	35, // 58: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
-	37, // 59: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
-	40, // 60: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
-	42, // 61: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
-	47, // 62: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
-	49, // 63: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
-	51, // 64: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
-	8,  // 65: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
-	10, // 66: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
-	16, // 67: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
-	24, // 68: mq.v1.QueueService.StreamingPull:output_type -> mq.v1.StreamingPullResponse
-	29, // 69: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
-	32, // 70: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
-	34, // 71: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
-	36, // 72: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
-	38, // 73: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
-	41, // 74: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
-	43, // 75: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
-	48, // 76: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
-	50, // 77: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
-	52, // 78: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
-	65, // [65:79] is the sub-list for method output_type
-	51, // [51:65] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	5,  // 19: mq.v1.StreamingAck.acks:type_name -> mq.v1.Ack
+	6,  // 20: mq.v1.AckResult.failures:type_name -> mq.v1.AckFailure
+	1,  // 21: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
+	25, // 22: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
+	52, // 23: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
+	53, // 24: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
+	1,  // 25: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
+	54, // 26: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
+	54, // 27: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
+	2,  // 28: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
+	48, // 29: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
+	34, // 30: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
+	34, // 31: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
+	55, // 32: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
+	40, // 33: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
+	39, // 34: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
+	53, // 35: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
+	54, // 36: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
+	41, // 37: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
+	49, // 38: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
+	56, // 39: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
+	50, // 40: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
+	34, // 41: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
+	55, // 42: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
+	7,  // 43: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
+	9,  // 44: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
+	11, // 45: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
+	23, // 46: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
+	26, // 47: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
+	28, // 48: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
+	30, // 49: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
+	32, // 50: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
+	35, // 51: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
+	37, // 52: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
+	42, // 53: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
+	44, // 54: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
+	46, // 55: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
+	8,  // 56: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
+	10, // 57: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
+	16, // 58: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
+	24, // 59: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
+	27, // 60: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
+	29, // 61: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
+	31, // 62: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
+	33, // 63: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
+	36, // 64: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
+	38, // 65: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
+	43, // 66: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
+	45, // 67: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
+	47, // 68: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
+	56, // [56:69] is the sub-list for method output_type
+	43, // [43:56] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_queue_service_proto_init() }
@@ -4106,31 +3641,18 @@ func file_mq_v1_queue_service_proto_init() {
 		(*WorkResponse_Stopped)(nil),
 		(*WorkResponse_Reclaim)(nil),
 	}
-	file_mq_v1_queue_service_proto_msgTypes[16].OneofWrappers = []any{
-		(*StreamingPullRequest_Start)(nil),
-		(*StreamingPullRequest_Ack)(nil),
-		(*StreamingPullRequest_Stop)(nil),
-		(*StreamingPullRequest_Limit)(nil),
-	}
-	file_mq_v1_queue_service_proto_msgTypes[17].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[21].OneofWrappers = []any{
-		(*StreamingPullResponse_Started)(nil),
-		(*StreamingPullResponse_Locked)(nil),
-		(*StreamingPullResponse_Acked)(nil),
-		(*StreamingPullResponse_Stopped)(nil),
-	}
-	file_mq_v1_queue_service_proto_msgTypes[30].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[32].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[34].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[41].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[25].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[29].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[36].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_queue_service_proto_rawDesc), len(file_mq_v1_queue_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   53,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,7 +22,6 @@ const (
 	QueueService_Pull_FullMethodName           = "/mq.v1.QueueService/Pull"
 	QueueService_Acknowledge_FullMethodName    = "/mq.v1.QueueService/Acknowledge"
 	QueueService_Work_FullMethodName           = "/mq.v1.QueueService/Work"
-	QueueService_StreamingPull_FullMethodName  = "/mq.v1.QueueService/StreamingPull"
 	QueueService_Peek_FullMethodName           = "/mq.v1.QueueService/Peek"
 	QueueService_Cancel_FullMethodName         = "/mq.v1.QueueService/Cancel"
 	QueueService_Redrive_FullMethodName        = "/mq.v1.QueueService/Redrive"
@@ -68,24 +67,9 @@ type QueueServiceClient interface {
 	// unless a broker has stopped or failed.
 	//
 	// To shut down: send `stop`, wait for `stopped`, RETURN what you have not begun, finish the rest, and send `close`.
-	//
-	// Brokers before 0.15 answer UNIMPLEMENTED. They accept the same bytes as StreamingPull, without the additions.
 	// For: applications.
 	// Needs: read topic, read group.
 	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
-	// The predecessor of Work, without sessions: the worker renews its locks and sets its prefetch itself. Locks outlast a
-	// change of the partition's leader.
-	//
-	// When the stream ends, for whatever reason, all records that it holds come again at once, and each has used up an
-	// attempt, unless the broker has stopped or failed. To avoid that: send `stop`, wait for `stopped`, RETURN what you
-	// have not begun, and half-close. After UNAVAILABLE, open a new stream, and send the acks again that have had no result.
-	//
-	// With the header `mq-keep-locks: true`, from level 14, the records stay locked when the broker stops, so that a rolling
-	// restart repeats no job. Receive until the stream ends, and use the old tokens on a new stream or with Acknowledge.
-	// RETURN the records that you drop, or they wait until their locks expire.
-	// For: applications.
-	// Needs: read topic, read group.
-	StreamingPull(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StreamingPullRequest, StreamingPullResponse], error)
 	// Lists records that are not settled, without locking them.
 	// For: operators.
 	// Needs: read topic, read group.
@@ -168,19 +152,6 @@ func (c *queueServiceClient) Work(ctx context.Context, opts ...grpc.CallOption) 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type QueueService_WorkClient = grpc.BidiStreamingClient[WorkRequest, WorkResponse]
-
-func (c *queueServiceClient) StreamingPull(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StreamingPullRequest, StreamingPullResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &QueueService_ServiceDesc.Streams[1], QueueService_StreamingPull_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[StreamingPullRequest, StreamingPullResponse]{ClientStream: stream}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type QueueService_StreamingPullClient = grpc.BidiStreamingClient[StreamingPullRequest, StreamingPullResponse]
 
 func (c *queueServiceClient) Peek(ctx context.Context, in *PeekRequest, opts ...grpc.CallOption) (*PeekResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -315,24 +286,9 @@ type QueueServiceServer interface {
 	// unless a broker has stopped or failed.
 	//
 	// To shut down: send `stop`, wait for `stopped`, RETURN what you have not begun, finish the rest, and send `close`.
-	//
-	// Brokers before 0.15 answer UNIMPLEMENTED. They accept the same bytes as StreamingPull, without the additions.
 	// For: applications.
 	// Needs: read topic, read group.
 	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
-	// The predecessor of Work, without sessions: the worker renews its locks and sets its prefetch itself. Locks outlast a
-	// change of the partition's leader.
-	//
-	// When the stream ends, for whatever reason, all records that it holds come again at once, and each has used up an
-	// attempt, unless the broker has stopped or failed. To avoid that: send `stop`, wait for `stopped`, RETURN what you
-	// have not begun, and half-close. After UNAVAILABLE, open a new stream, and send the acks again that have had no result.
-	//
-	// With the header `mq-keep-locks: true`, from level 14, the records stay locked when the broker stops, so that a rolling
-	// restart repeats no job. Receive until the stream ends, and use the old tokens on a new stream or with Acknowledge.
-	// RETURN the records that you drop, or they wait until their locks expire.
-	// For: applications.
-	// Needs: read topic, read group.
-	StreamingPull(grpc.BidiStreamingServer[StreamingPullRequest, StreamingPullResponse]) error
 	// Lists records that are not settled, without locking them.
 	// For: operators.
 	// Needs: read topic, read group.
@@ -391,9 +347,6 @@ func (UnimplementedQueueServiceServer) Acknowledge(context.Context, *Acknowledge
 }
 func (UnimplementedQueueServiceServer) Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error {
 	return status.Error(codes.Unimplemented, "method Work not implemented")
-}
-func (UnimplementedQueueServiceServer) StreamingPull(grpc.BidiStreamingServer[StreamingPullRequest, StreamingPullResponse]) error {
-	return status.Error(codes.Unimplemented, "method StreamingPull not implemented")
 }
 func (UnimplementedQueueServiceServer) Peek(context.Context, *PeekRequest) (*PeekResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Peek not implemented")
@@ -488,13 +441,6 @@ func _QueueService_Work_Handler(srv interface{}, stream grpc.ServerStream) error
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type QueueService_WorkServer = grpc.BidiStreamingServer[WorkRequest, WorkResponse]
-
-func _QueueService_StreamingPull_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(QueueServiceServer).StreamingPull(&grpc.GenericServerStream[StreamingPullRequest, StreamingPullResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type QueueService_StreamingPullServer = grpc.BidiStreamingServer[StreamingPullRequest, StreamingPullResponse]
 
 func _QueueService_Peek_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PeekRequest)
@@ -736,12 +682,6 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Work",
 			Handler:       _QueueService_Work_Handler,
-			ServerStreams: true,
-			ClientStreams: true,
-		},
-		{
-			StreamName:    "StreamingPull",
-			Handler:       _QueueService_StreamingPull_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

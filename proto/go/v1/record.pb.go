@@ -136,8 +136,6 @@ const (
 	Acks_ACKS_NONE        Acks = 1 // respond at once
 	Acks_ACKS_LEADER      Acks = 2 // respond when the records are on the leader's disk
 	Acks_ACKS_MAJORITY    Acks = 3 // respond when the records are on the disks of a majority of the replicas
-	// Deprecated: Marked as deprecated in mq/v1/record.proto.
-	Acks_ACKS_QUORUM Acks = 3 // the former name of ACKS_MAJORITY
 )
 
 // Enum value maps for Acks.
@@ -147,14 +145,12 @@ var (
 		1: "ACKS_NONE",
 		2: "ACKS_LEADER",
 		3: "ACKS_MAJORITY",
-		// Duplicate value: 3: "ACKS_QUORUM",
 	}
 	Acks_value = map[string]int32{
 		"ACKS_UNSPECIFIED": 0,
 		"ACKS_NONE":        1,
 		"ACKS_LEADER":      2,
 		"ACKS_MAJORITY":    3,
-		"ACKS_QUORUM":      3,
 	}
 )
 
@@ -194,10 +190,6 @@ const (
 	Durability_DURABILITY_LEADER_FSYNC    Durability = 2 // on the leader's disk
 	Durability_DURABILITY_MAJORITY_MEMORY Durability = 3 // in the memory of a majority of the replicas
 	Durability_DURABILITY_MAJORITY_FSYNC  Durability = 4 // on the disks of a majority of the replicas
-	// Deprecated: Marked as deprecated in mq/v1/record.proto.
-	Durability_DURABILITY_QUORUM_MEMORY Durability = 3 // the former name of DURABILITY_MAJORITY_MEMORY
-	// Deprecated: Marked as deprecated in mq/v1/record.proto.
-	Durability_DURABILITY_QUORUM_FSYNC Durability = 4 // the former name of DURABILITY_MAJORITY_FSYNC
 )
 
 // Enum value maps for Durability.
@@ -208,8 +200,6 @@ var (
 		2: "DURABILITY_LEADER_FSYNC",
 		3: "DURABILITY_MAJORITY_MEMORY",
 		4: "DURABILITY_MAJORITY_FSYNC",
-		// Duplicate value: 3: "DURABILITY_QUORUM_MEMORY",
-		// Duplicate value: 4: "DURABILITY_QUORUM_FSYNC",
 	}
 	Durability_value = map[string]int32{
 		"DURABILITY_UNSPECIFIED":     0,
@@ -217,8 +207,6 @@ var (
 		"DURABILITY_LEADER_FSYNC":    2,
 		"DURABILITY_MAJORITY_MEMORY": 3,
 		"DURABILITY_MAJORITY_FSYNC":  4,
-		"DURABILITY_QUORUM_MEMORY":   3,
-		"DURABILITY_QUORUM_FSYNC":    4,
 	}
 )
 
@@ -863,22 +851,19 @@ const file_mq_v1_record_proto_rawDesc = "" +
 	"\x10COMPRESSION_GZIP\x10\x02\x12\x16\n" +
 	"\x12COMPRESSION_SNAPPY\x10\x03\x12\x13\n" +
 	"\x0fCOMPRESSION_LZ4\x10\x04\x12\x14\n" +
-	"\x10COMPRESSION_ZSTD\x10\x05*h\n" +
+	"\x10COMPRESSION_ZSTD\x10\x05*O\n" +
 	"\x04Acks\x12\x14\n" +
 	"\x10ACKS_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tACKS_NONE\x10\x01\x12\x0f\n" +
 	"\vACKS_LEADER\x10\x02\x12\x11\n" +
-	"\rACKS_MAJORITY\x10\x03\x12\x13\n" +
-	"\vACKS_QUORUM\x10\x03\x1a\x02\b\x01\x1a\x02\x10\x01*\xe0\x01\n" +
+	"\rACKS_MAJORITY\x10\x03*\x99\x01\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDURABILITY_NONE\x10\x01\x12\x1b\n" +
 	"\x17DURABILITY_LEADER_FSYNC\x10\x02\x12\x1e\n" +
 	"\x1aDURABILITY_MAJORITY_MEMORY\x10\x03\x12\x1d\n" +
-	"\x19DURABILITY_MAJORITY_FSYNC\x10\x04\x12 \n" +
-	"\x18DURABILITY_QUORUM_MEMORY\x10\x03\x1a\x02\b\x01\x12\x1f\n" +
-	"\x17DURABILITY_QUORUM_FSYNC\x10\x04\x1a\x02\b\x01\x1a\x02\x10\x01*`\n" +
+	"\x19DURABILITY_MAJORITY_FSYNC\x10\x04*`\n" +
 	"\vBatchFormat\x12\x1c\n" +
 	"\x18BATCH_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14BATCH_FORMAT_RECORDS\x10\x01\x12\x19\n" +

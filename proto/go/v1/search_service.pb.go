@@ -35,10 +35,9 @@ type SearchRequest struct {
 	Stop              *OffsetSpec `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
 	LastOffsets       *int64      `protobuf:"varint,7,opt,name=last_offsets,json=lastOffsets,proto3,oneof" json:"last_offsets,omitempty"`               // only so many offsets before the end of each partition's range
 	ByRecordTimestamp bool        `protobuf:"varint,8,opt,name=by_record_timestamp,json=byRecordTimestamp,proto3" json:"by_record_timestamp,omitempty"` // a time in `start` or `stop` is a record's timestamp, and not when it was appended
-	// The `remaining` of an earlier response, to go on from there; send its topic_id too. It replaces `start` and `stop`.
-	// If these ranges are open, partitions that have none are new, and are read from their beginning.
-	// Also send back the response header mq-resume-token of that search. If a log was truncated below a range of a forward
-	// search since then, the call fails with OFFSET_OUT_OF_RANGE instead of skipping the records that reuse those offsets.
+	// The `remaining` of an earlier response, to go on from there; send its topic_id and resume_token too. It replaces
+	// `start` and `stop`. If these ranges are open, partitions that have none are new, and are read from their
+	// beginning.
 	Resume   []*SearchRange `protobuf:"bytes,9,rep,name=resume,proto3" json:"resume,omitempty"`
 	Backward bool           `protobuf:"varint,10,opt,name=backward,proto3" json:"backward,omitempty"` // the newest records first
 	// Wait for new records; not with `stop`. With `backward` this is a tail: again and again it scans what is new, until
@@ -49,8 +48,12 @@ type SearchRequest struct {
 	// Skip records that are deleted before a forward search reaches them. False: fail with OFFSET_OUT_OF_RANGE.
 	SkipDeleted    bool           `protobuf:"varint,14,opt,name=skip_deleted,json=skipDeleted,proto3" json:"skip_deleted,omitempty"`
 	IsolationLevel IsolationLevel `protobuf:"varint,15,opt,name=isolation_level,json=isolationLevel,proto3,enum=mq.v1.IsolationLevel" json:"isolation_level,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The token of the response that `resume` comes from. If a log was truncated below a range of a forward search since
+	// then, the call fails with OFFSET_OUT_OF_RANGE instead of skipping the records that reuse those offsets.
+	// The header mq-resume-token carries the same token in both directions. Use the header while any broker runs 0.15.
+	ResumeToken   string `protobuf:"bytes,16,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchRequest) Reset() {
@@ -188,6 +191,13 @@ func (x *SearchRequest) GetIsolationLevel() IsolationLevel {
 	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
 }
 
+func (x *SearchRequest) GetResumeToken() string {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return ""
+}
+
 // Offsets of one partition.
 type SearchRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -259,6 +269,7 @@ type SearchResponse struct {
 	ScannedRecords   int64                  `protobuf:"varint,5,opt,name=scanned_records,json=scannedRecords,proto3" json:"scanned_records,omitempty"`
 	ScannedBytes     int64                  `protobuf:"varint,6,opt,name=scanned_bytes,json=scannedBytes,proto3" json:"scanned_bytes,omitempty"`
 	SkippedOffsets   int64                  `protobuf:"varint,7,opt,name=skipped_offsets,json=skippedOffsets,proto3" json:"skipped_offsets,omitempty"` // left out by a tail, or deleted before they were scanned
+	ResumeToken      string                 `protobuf:"bytes,8,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`           // see SearchRequest.resume_token
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -342,6 +353,13 @@ func (x *SearchResponse) GetSkippedOffsets() int64 {
 	return 0
 }
 
+func (x *SearchResponse) GetResumeToken() string {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return ""
+}
+
 type SearchMatch struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -414,7 +432,7 @@ var File_mq_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_mq_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1amq/v1/search_service.proto\x12\x05mq.v1\x1a\x12mq/v1/record.proto\"\xbd\x04\n" +
+	"\x1amq/v1/search_service.proto\x12\x05mq.v1\x1a\x12mq/v1/record.proto\"\xe0\x04\n" +
 	"\rSearchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1e\n" +
@@ -434,7 +452,8 @@ const file_mq_v1_search_service_proto_rawDesc = "" +
 	"maxMatches\x12&\n" +
 	"\x0fmax_field_bytes\x18\r \x01(\x05R\rmaxFieldBytes\x12!\n" +
 	"\fskip_deleted\x18\x0e \x01(\bR\vskipDeleted\x12>\n" +
-	"\x0fisolation_level\x18\x0f \x01(\x0e2\x15.mq.v1.IsolationLevelR\x0eisolationLevelB\x0f\n" +
+	"\x0fisolation_level\x18\x0f \x01(\x0e2\x15.mq.v1.IsolationLevelR\x0eisolationLevel\x12!\n" +
+	"\fresume_token\x18\x10 \x01(\tR\vresumeTokenB\x0f\n" +
 	"\r_last_offsets\"|\n" +
 	"\vSearchRange\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
@@ -442,7 +461,7 @@ const file_mq_v1_search_service_proto_rawDesc = "" +
 	"fromOffset\x12 \n" +
 	"\tto_offset\x18\x03 \x01(\x03H\x00R\btoOffset\x88\x01\x01B\f\n" +
 	"\n" +
-	"_to_offset\"\xaf\x02\n" +
+	"_to_offset\"\xd2\x02\n" +
 	"\x0eSearchResponse\x12,\n" +
 	"\amatches\x18\x01 \x03(\v2\x12.mq.v1.SearchMatchR\amatches\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x120\n" +
@@ -450,7 +469,8 @@ const file_mq_v1_search_service_proto_rawDesc = "" +
 	"\x11remaining_offsets\x18\x04 \x01(\x03R\x10remainingOffsets\x12'\n" +
 	"\x0fscanned_records\x18\x05 \x01(\x03R\x0escannedRecords\x12#\n" +
 	"\rscanned_bytes\x18\x06 \x01(\x03R\fscannedBytes\x12'\n" +
-	"\x0fskipped_offsets\x18\a \x01(\x03R\x0eskippedOffsets\"\x8e\x01\n" +
+	"\x0fskipped_offsets\x18\a \x01(\x03R\x0eskippedOffsets\x12!\n" +
+	"\fresume_token\x18\b \x01(\tR\vresumeToken\"\x8e\x01\n" +
 	"\vSearchMatch\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12%\n" +
 	"\x06record\x18\x02 \x01(\v2\r.mq.v1.RecordR\x06record\x12(\n" +

@@ -741,9 +741,14 @@ type QueueStats struct {
 	LockedCount     *int64                 `protobuf:"varint,7,opt,name=locked_count,json=lockedCount,proto3,oneof" json:"locked_count,omitempty"`
 	ParkedCount     *int64                 `protobuf:"varint,8,opt,name=parked_count,json=parkedCount,proto3,oneof" json:"parked_count,omitempty"`
 	DeadCount       *int64                 `protobuf:"varint,9,opt,name=dead_count,json=deadCount,proto3,oneof" json:"dead_count,omitempty"`
-	OldestAgeMs     *int64                 `protobuf:"varint,10,opt,name=oldest_age_ms,json=oldestAgeMs,proto3,oneof" json:"oldest_age_ms,omitempty"` // of the oldest record that is ready or locked
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	OldestAgeMs     *int64                 `protobuf:"varint,10,opt,name=oldest_age_ms,json=oldestAgeMs,proto3,oneof" json:"oldest_age_ms,omitempty"`     // of the oldest record that is ready or locked
+	ConsumerCount   *int64                 `protobuf:"varint,11,opt,name=consumer_count,json=consumerCount,proto3,oneof" json:"consumer_count,omitempty"` // those that are sent records; a worker that calls Pull is not among them
+	// Rates are those of the last sample, rounded up.
+	RecordsInPerSecond *int64 `protobuf:"varint,12,opt,name=records_in_per_second,json=recordsInPerSecond,proto3,oneof" json:"records_in_per_second,omitempty"` // appended to its topic
+	DeliveredPerSecond *int64 `protobuf:"varint,13,opt,name=delivered_per_second,json=deliveredPerSecond,proto3,oneof" json:"delivered_per_second,omitempty"`
+	AcceptedPerSecond  *int64 `protobuf:"varint,14,opt,name=accepted_per_second,json=acceptedPerSecond,proto3,oneof" json:"accepted_per_second,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *QueueStats) Reset() {
@@ -846,145 +851,28 @@ func (x *QueueStats) GetOldestAgeMs() int64 {
 	return 0
 }
 
-type ListQueueTrafficResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queues        []*QueueTraffic        `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
-	TotalCount    int32                  `protobuf:"varint,2,opt,name=total_count,json=totalCount,proto3" json:"total_count,omitempty"`
-	Total         *QueueTraffic          `protobuf:"bytes,3,opt,name=total,proto3" json:"total,omitempty"`
-	Unanswered    []*UnansweredBroker    `protobuf:"bytes,4,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListQueueTrafficResponse) Reset() {
-	*x = ListQueueTrafficResponse{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[10]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListQueueTrafficResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListQueueTrafficResponse) ProtoMessage() {}
-
-func (x *ListQueueTrafficResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[10]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListQueueTrafficResponse.ProtoReflect.Descriptor instead.
-func (*ListQueueTrafficResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *ListQueueTrafficResponse) GetQueues() []*QueueTraffic {
-	if x != nil {
-		return x.Queues
-	}
-	return nil
-}
-
-func (x *ListQueueTrafficResponse) GetTotalCount() int32 {
-	if x != nil {
-		return x.TotalCount
-	}
-	return 0
-}
-
-func (x *ListQueueTrafficResponse) GetTotal() *QueueTraffic {
-	if x != nil {
-		return x.Total
-	}
-	return nil
-}
-
-func (x *ListQueueTrafficResponse) GetUnanswered() []*UnansweredBroker {
-	if x != nil {
-		return x.Unanswered
-	}
-	return nil
-}
-
-// A page may be sorted by a figure of this message or of its stats. Rates are of the last sample, rounded up.
-type QueueTraffic struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Stats              *QueueStats            `protobuf:"bytes,1,opt,name=stats,proto3" json:"stats,omitempty"`
-	ConsumerCount      *int64                 `protobuf:"varint,2,opt,name=consumer_count,json=consumerCount,proto3,oneof" json:"consumer_count,omitempty"`                    // those that are sent records; a worker that calls Pull is not among them
-	RecordsInPerSecond *int64                 `protobuf:"varint,3,opt,name=records_in_per_second,json=recordsInPerSecond,proto3,oneof" json:"records_in_per_second,omitempty"` // appended to its topic
-	DeliveredPerSecond *int64                 `protobuf:"varint,4,opt,name=delivered_per_second,json=deliveredPerSecond,proto3,oneof" json:"delivered_per_second,omitempty"`
-	AcceptedPerSecond  *int64                 `protobuf:"varint,5,opt,name=accepted_per_second,json=acceptedPerSecond,proto3,oneof" json:"accepted_per_second,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
-}
-
-func (x *QueueTraffic) Reset() {
-	*x = QueueTraffic{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[11]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *QueueTraffic) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*QueueTraffic) ProtoMessage() {}
-
-func (x *QueueTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[11]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use QueueTraffic.ProtoReflect.Descriptor instead.
-func (*QueueTraffic) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{11}
-}
-
-func (x *QueueTraffic) GetStats() *QueueStats {
-	if x != nil {
-		return x.Stats
-	}
-	return nil
-}
-
-func (x *QueueTraffic) GetConsumerCount() int64 {
+func (x *QueueStats) GetConsumerCount() int64 {
 	if x != nil && x.ConsumerCount != nil {
 		return *x.ConsumerCount
 	}
 	return 0
 }
 
-func (x *QueueTraffic) GetRecordsInPerSecond() int64 {
+func (x *QueueStats) GetRecordsInPerSecond() int64 {
 	if x != nil && x.RecordsInPerSecond != nil {
 		return *x.RecordsInPerSecond
 	}
 	return 0
 }
 
-func (x *QueueTraffic) GetDeliveredPerSecond() int64 {
+func (x *QueueStats) GetDeliveredPerSecond() int64 {
 	if x != nil && x.DeliveredPerSecond != nil {
 		return *x.DeliveredPerSecond
 	}
 	return 0
 }
 
-func (x *QueueTraffic) GetAcceptedPerSecond() int64 {
+func (x *QueueStats) GetAcceptedPerSecond() int64 {
 	if x != nil && x.AcceptedPerSecond != nil {
 		return *x.AcceptedPerSecond
 	}
@@ -1004,7 +892,7 @@ type SeriesName struct {
 
 func (x *SeriesName) Reset() {
 	*x = SeriesName{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[12]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +904,7 @@ func (x *SeriesName) String() string {
 func (*SeriesName) ProtoMessage() {}
 
 func (x *SeriesName) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[12]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +917,7 @@ func (x *SeriesName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesName.ProtoReflect.Descriptor instead.
 func (*SeriesName) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{12}
+	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SeriesName) GetMetric() Metric {
@@ -1070,7 +958,7 @@ type ReadHistoryRequest struct {
 
 func (x *ReadHistoryRequest) Reset() {
 	*x = ReadHistoryRequest{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[13]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +970,7 @@ func (x *ReadHistoryRequest) String() string {
 func (*ReadHistoryRequest) ProtoMessage() {}
 
 func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[13]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +983,7 @@ func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ReadHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{13}
+	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadHistoryRequest) GetSeries() []*SeriesName {
@@ -1124,7 +1012,7 @@ type ReadHistoryResponse struct {
 
 func (x *ReadHistoryResponse) Reset() {
 	*x = ReadHistoryResponse{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[14]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1024,7 @@ func (x *ReadHistoryResponse) String() string {
 func (*ReadHistoryResponse) ProtoMessage() {}
 
 func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[14]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1037,7 @@ func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ReadHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{14}
+	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadHistoryResponse) GetFirstTime() *timestamppb.Timestamp {
@@ -1190,7 +1078,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_mq_v1_stats_service_proto_msgTypes[15]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1090,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_stats_service_proto_msgTypes[15]
+	mi := &file_mq_v1_stats_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1103,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{15}
+	return file_mq_v1_stats_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Series) GetValues() []float32 {
@@ -1303,7 +1191,7 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\v2\x11.mq.v1.QueueStatsR\x05total\x127\n" +
 	"\n" +
 	"unanswered\x18\x04 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
-	"unanswered\"\xd2\x03\n" +
+	"unanswered\"\x80\x06\n" +
 	"\n" +
 	"QueueStats\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1318,26 +1206,16 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\n" +
 	"dead_count\x18\t \x01(\x03H\x03R\tdeadCount\x88\x01\x01\x12'\n" +
 	"\roldest_age_ms\x18\n" +
-	" \x01(\x03H\x04R\voldestAgeMs\x88\x01\x01B\x0e\n" +
+	" \x01(\x03H\x04R\voldestAgeMs\x88\x01\x01\x12*\n" +
+	"\x0econsumer_count\x18\v \x01(\x03H\x05R\rconsumerCount\x88\x01\x01\x126\n" +
+	"\x15records_in_per_second\x18\f \x01(\x03H\x06R\x12recordsInPerSecond\x88\x01\x01\x125\n" +
+	"\x14delivered_per_second\x18\r \x01(\x03H\aR\x12deliveredPerSecond\x88\x01\x01\x123\n" +
+	"\x13accepted_per_second\x18\x0e \x01(\x03H\bR\x11acceptedPerSecond\x88\x01\x01B\x0e\n" +
 	"\f_ready_countB\x0f\n" +
 	"\r_locked_countB\x0f\n" +
 	"\r_parked_countB\r\n" +
 	"\v_dead_countB\x10\n" +
-	"\x0e_oldest_age_ms\"\xcc\x01\n" +
-	"\x18ListQueueTrafficResponse\x12+\n" +
-	"\x06queues\x18\x01 \x03(\v2\x13.mq.v1.QueueTrafficR\x06queues\x12\x1f\n" +
-	"\vtotal_count\x18\x02 \x01(\x05R\n" +
-	"totalCount\x12)\n" +
-	"\x05total\x18\x03 \x01(\v2\x13.mq.v1.QueueTrafficR\x05total\x127\n" +
-	"\n" +
-	"unanswered\x18\x04 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
-	"unanswered\"\xe5\x02\n" +
-	"\fQueueTraffic\x12'\n" +
-	"\x05stats\x18\x01 \x01(\v2\x11.mq.v1.QueueStatsR\x05stats\x12*\n" +
-	"\x0econsumer_count\x18\x02 \x01(\x03H\x00R\rconsumerCount\x88\x01\x01\x126\n" +
-	"\x15records_in_per_second\x18\x03 \x01(\x03H\x01R\x12recordsInPerSecond\x88\x01\x01\x125\n" +
-	"\x14delivered_per_second\x18\x04 \x01(\x03H\x02R\x12deliveredPerSecond\x88\x01\x01\x123\n" +
-	"\x13accepted_per_second\x18\x05 \x01(\x03H\x03R\x11acceptedPerSecond\x88\x01\x01B\x11\n" +
+	"\x0e_oldest_age_msB\x11\n" +
 	"\x0f_consumer_countB\x18\n" +
 	"\x16_records_in_per_secondB\x17\n" +
 	"\x15_delivered_per_secondB\x16\n" +
@@ -1371,12 +1249,11 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x12METRIC_LAG_SECONDS\x10\x06\x12\x16\n" +
 	"\x12METRIC_LAG_RECORDS\x10\a\x12\x18\n" +
 	"\x14METRIC_READY_RECORDS\x10\b\x12\x17\n" +
-	"\x13METRIC_DEAD_RECORDS\x10\t2\x94\x03\n" +
+	"\x13METRIC_DEAD_RECORDS\x10\t2\xc1\x02\n" +
 	"\fStatsService\x12M\n" +
 	"\x0eListTopicStats\x12\x1c.mq.v1.ListTopicStatsRequest\x1a\x1d.mq.v1.ListTopicStatsResponse\x12M\n" +
 	"\x0eListGroupStats\x12\x1c.mq.v1.ListGroupStatsRequest\x1a\x1d.mq.v1.ListGroupStatsResponse\x12M\n" +
-	"\x0eListQueueStats\x12\x1c.mq.v1.ListQueueStatsRequest\x1a\x1d.mq.v1.ListQueueStatsResponse\x12Q\n" +
-	"\x10ListQueueTraffic\x12\x1c.mq.v1.ListQueueStatsRequest\x1a\x1f.mq.v1.ListQueueTrafficResponse\x12D\n" +
+	"\x0eListQueueStats\x12\x1c.mq.v1.ListQueueStatsRequest\x1a\x1d.mq.v1.ListQueueStatsResponse\x12D\n" +
 	"\vReadHistory\x12\x19.mq.v1.ReadHistoryRequest\x1a\x1a.mq.v1.ReadHistoryResponseB\x0eP\x01Z\n" +
 	"mq/v1;mqv1b\x06proto3"
 
@@ -1393,68 +1270,60 @@ func file_mq_v1_stats_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_stats_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_mq_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_mq_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_mq_v1_stats_service_proto_goTypes = []any{
-	(Metric)(0),                      // 0: mq.v1.Metric
-	(*StatsPage)(nil),                // 1: mq.v1.StatsPage
-	(*ListTopicStatsRequest)(nil),    // 2: mq.v1.ListTopicStatsRequest
-	(*ListTopicStatsResponse)(nil),   // 3: mq.v1.ListTopicStatsResponse
-	(*TopicStats)(nil),               // 4: mq.v1.TopicStats
-	(*ListGroupStatsRequest)(nil),    // 5: mq.v1.ListGroupStatsRequest
-	(*ListGroupStatsResponse)(nil),   // 6: mq.v1.ListGroupStatsResponse
-	(*GroupStats)(nil),               // 7: mq.v1.GroupStats
-	(*ListQueueStatsRequest)(nil),    // 8: mq.v1.ListQueueStatsRequest
-	(*ListQueueStatsResponse)(nil),   // 9: mq.v1.ListQueueStatsResponse
-	(*QueueStats)(nil),               // 10: mq.v1.QueueStats
-	(*ListQueueTrafficResponse)(nil), // 11: mq.v1.ListQueueTrafficResponse
-	(*QueueTraffic)(nil),             // 12: mq.v1.QueueTraffic
-	(*SeriesName)(nil),               // 13: mq.v1.SeriesName
-	(*ReadHistoryRequest)(nil),       // 14: mq.v1.ReadHistoryRequest
-	(*ReadHistoryResponse)(nil),      // 15: mq.v1.ReadHistoryResponse
-	(*Series)(nil),                   // 16: mq.v1.Series
-	(*UnansweredBroker)(nil),         // 17: mq.v1.UnansweredBroker
-	(GroupState)(0),                  // 18: mq.v1.GroupState
-	(*DeadLetterRoute)(nil),          // 19: mq.v1.DeadLetterRoute
-	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
+	(Metric)(0),                    // 0: mq.v1.Metric
+	(*StatsPage)(nil),              // 1: mq.v1.StatsPage
+	(*ListTopicStatsRequest)(nil),  // 2: mq.v1.ListTopicStatsRequest
+	(*ListTopicStatsResponse)(nil), // 3: mq.v1.ListTopicStatsResponse
+	(*TopicStats)(nil),             // 4: mq.v1.TopicStats
+	(*ListGroupStatsRequest)(nil),  // 5: mq.v1.ListGroupStatsRequest
+	(*ListGroupStatsResponse)(nil), // 6: mq.v1.ListGroupStatsResponse
+	(*GroupStats)(nil),             // 7: mq.v1.GroupStats
+	(*ListQueueStatsRequest)(nil),  // 8: mq.v1.ListQueueStatsRequest
+	(*ListQueueStatsResponse)(nil), // 9: mq.v1.ListQueueStatsResponse
+	(*QueueStats)(nil),             // 10: mq.v1.QueueStats
+	(*SeriesName)(nil),             // 11: mq.v1.SeriesName
+	(*ReadHistoryRequest)(nil),     // 12: mq.v1.ReadHistoryRequest
+	(*ReadHistoryResponse)(nil),    // 13: mq.v1.ReadHistoryResponse
+	(*Series)(nil),                 // 14: mq.v1.Series
+	(*UnansweredBroker)(nil),       // 15: mq.v1.UnansweredBroker
+	(GroupState)(0),                // 16: mq.v1.GroupState
+	(*DeadLetterRoute)(nil),        // 17: mq.v1.DeadLetterRoute
+	(*timestamppb.Timestamp)(nil),  // 18: google.protobuf.Timestamp
 }
 var file_mq_v1_stats_service_proto_depIdxs = []int32{
 	1,  // 0: mq.v1.ListTopicStatsRequest.page:type_name -> mq.v1.StatsPage
 	4,  // 1: mq.v1.ListTopicStatsResponse.topics:type_name -> mq.v1.TopicStats
 	4,  // 2: mq.v1.ListTopicStatsResponse.total:type_name -> mq.v1.TopicStats
-	17, // 3: mq.v1.ListTopicStatsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	15, // 3: mq.v1.ListTopicStatsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
 	1,  // 4: mq.v1.ListGroupStatsRequest.page:type_name -> mq.v1.StatsPage
 	7,  // 5: mq.v1.ListGroupStatsResponse.groups:type_name -> mq.v1.GroupStats
 	7,  // 6: mq.v1.ListGroupStatsResponse.total:type_name -> mq.v1.GroupStats
-	18, // 7: mq.v1.GroupStats.state:type_name -> mq.v1.GroupState
+	16, // 7: mq.v1.GroupStats.state:type_name -> mq.v1.GroupState
 	1,  // 8: mq.v1.ListQueueStatsRequest.page:type_name -> mq.v1.StatsPage
 	10, // 9: mq.v1.ListQueueStatsResponse.queues:type_name -> mq.v1.QueueStats
 	10, // 10: mq.v1.ListQueueStatsResponse.total:type_name -> mq.v1.QueueStats
-	17, // 11: mq.v1.ListQueueStatsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	19, // 12: mq.v1.QueueStats.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
-	12, // 13: mq.v1.ListQueueTrafficResponse.queues:type_name -> mq.v1.QueueTraffic
-	12, // 14: mq.v1.ListQueueTrafficResponse.total:type_name -> mq.v1.QueueTraffic
-	17, // 15: mq.v1.ListQueueTrafficResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	10, // 16: mq.v1.QueueTraffic.stats:type_name -> mq.v1.QueueStats
-	0,  // 17: mq.v1.SeriesName.metric:type_name -> mq.v1.Metric
-	13, // 18: mq.v1.ReadHistoryRequest.series:type_name -> mq.v1.SeriesName
-	20, // 19: mq.v1.ReadHistoryResponse.first_time:type_name -> google.protobuf.Timestamp
-	16, // 20: mq.v1.ReadHistoryResponse.series:type_name -> mq.v1.Series
-	17, // 21: mq.v1.ReadHistoryResponse.unanswered:type_name -> mq.v1.UnansweredBroker
-	2,  // 22: mq.v1.StatsService.ListTopicStats:input_type -> mq.v1.ListTopicStatsRequest
-	5,  // 23: mq.v1.StatsService.ListGroupStats:input_type -> mq.v1.ListGroupStatsRequest
-	8,  // 24: mq.v1.StatsService.ListQueueStats:input_type -> mq.v1.ListQueueStatsRequest
-	8,  // 25: mq.v1.StatsService.ListQueueTraffic:input_type -> mq.v1.ListQueueStatsRequest
-	14, // 26: mq.v1.StatsService.ReadHistory:input_type -> mq.v1.ReadHistoryRequest
-	3,  // 27: mq.v1.StatsService.ListTopicStats:output_type -> mq.v1.ListTopicStatsResponse
-	6,  // 28: mq.v1.StatsService.ListGroupStats:output_type -> mq.v1.ListGroupStatsResponse
-	9,  // 29: mq.v1.StatsService.ListQueueStats:output_type -> mq.v1.ListQueueStatsResponse
-	11, // 30: mq.v1.StatsService.ListQueueTraffic:output_type -> mq.v1.ListQueueTrafficResponse
-	15, // 31: mq.v1.StatsService.ReadHistory:output_type -> mq.v1.ReadHistoryResponse
-	27, // [27:32] is the sub-list for method output_type
-	22, // [22:27] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	15, // 11: mq.v1.ListQueueStatsResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	17, // 12: mq.v1.QueueStats.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
+	0,  // 13: mq.v1.SeriesName.metric:type_name -> mq.v1.Metric
+	11, // 14: mq.v1.ReadHistoryRequest.series:type_name -> mq.v1.SeriesName
+	18, // 15: mq.v1.ReadHistoryResponse.first_time:type_name -> google.protobuf.Timestamp
+	14, // 16: mq.v1.ReadHistoryResponse.series:type_name -> mq.v1.Series
+	15, // 17: mq.v1.ReadHistoryResponse.unanswered:type_name -> mq.v1.UnansweredBroker
+	2,  // 18: mq.v1.StatsService.ListTopicStats:input_type -> mq.v1.ListTopicStatsRequest
+	5,  // 19: mq.v1.StatsService.ListGroupStats:input_type -> mq.v1.ListGroupStatsRequest
+	8,  // 20: mq.v1.StatsService.ListQueueStats:input_type -> mq.v1.ListQueueStatsRequest
+	12, // 21: mq.v1.StatsService.ReadHistory:input_type -> mq.v1.ReadHistoryRequest
+	3,  // 22: mq.v1.StatsService.ListTopicStats:output_type -> mq.v1.ListTopicStatsResponse
+	6,  // 23: mq.v1.StatsService.ListGroupStats:output_type -> mq.v1.ListGroupStatsResponse
+	9,  // 24: mq.v1.StatsService.ListQueueStats:output_type -> mq.v1.ListQueueStatsResponse
+	13, // 25: mq.v1.StatsService.ReadHistory:output_type -> mq.v1.ReadHistoryResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_stats_service_proto_init() }
@@ -1468,14 +1337,13 @@ func file_mq_v1_stats_service_proto_init() {
 	file_mq_v1_stats_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_mq_v1_stats_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_mq_v1_stats_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_mq_v1_stats_service_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_stats_service_proto_rawDesc), len(file_mq_v1_stats_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,11 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	StatsService_ListTopicStats_FullMethodName   = "/mq.v1.StatsService/ListTopicStats"
-	StatsService_ListGroupStats_FullMethodName   = "/mq.v1.StatsService/ListGroupStats"
-	StatsService_ListQueueStats_FullMethodName   = "/mq.v1.StatsService/ListQueueStats"
-	StatsService_ListQueueTraffic_FullMethodName = "/mq.v1.StatsService/ListQueueTraffic"
-	StatsService_ReadHistory_FullMethodName      = "/mq.v1.StatsService/ReadHistory"
+	StatsService_ListTopicStats_FullMethodName = "/mq.v1.StatsService/ListTopicStats"
+	StatsService_ListGroupStats_FullMethodName = "/mq.v1.StatsService/ListGroupStats"
+	StatsService_ListQueueStats_FullMethodName = "/mq.v1.StatsService/ListQueueStats"
+	StatsService_ReadHistory_FullMethodName    = "/mq.v1.StatsService/ReadHistory"
 )
 
 // StatsServiceClient is the client API for StatsService service.
@@ -43,14 +42,10 @@ type StatsServiceClient interface {
 	// For: operators.
 	// Needs: a login.
 	ListGroupStats(ctx context.Context, in *ListGroupStatsRequest, opts ...grpc.CallOption) (*ListGroupStatsResponse, error)
-	// Lists queues with the number of records in each state.
+	// Lists queues with the number of records in each state, their consumers and their rates.
 	// For: operators.
 	// Needs: a login.
 	ListQueueStats(ctx context.Context, in *ListQueueStatsRequest, opts ...grpc.CallOption) (*ListQueueStatsResponse, error)
-	// The same list, with each queue's consumers and rates. These are unknown below level 12.
-	// For: operators.
-	// Needs: a login.
-	ListQueueTraffic(ctx context.Context, in *ListQueueStatsRequest, opts ...grpc.CallOption) (*ListQueueTrafficResponse, error)
 	// Returns the samples that the brokers have taken, merged: of the last hour in steps of 5 s, or of the last day in
 	// steps of 2 min.
 	// For: operators.
@@ -96,16 +91,6 @@ func (c *statsServiceClient) ListQueueStats(ctx context.Context, in *ListQueueSt
 	return out, nil
 }
 
-func (c *statsServiceClient) ListQueueTraffic(ctx context.Context, in *ListQueueStatsRequest, opts ...grpc.CallOption) (*ListQueueTrafficResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ListQueueTrafficResponse)
-	err := c.cc.Invoke(ctx, StatsService_ListQueueTraffic_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *statsServiceClient) ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (*ReadHistoryResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadHistoryResponse)
@@ -133,14 +118,10 @@ type StatsServiceServer interface {
 	// For: operators.
 	// Needs: a login.
 	ListGroupStats(context.Context, *ListGroupStatsRequest) (*ListGroupStatsResponse, error)
-	// Lists queues with the number of records in each state.
+	// Lists queues with the number of records in each state, their consumers and their rates.
 	// For: operators.
 	// Needs: a login.
 	ListQueueStats(context.Context, *ListQueueStatsRequest) (*ListQueueStatsResponse, error)
-	// The same list, with each queue's consumers and rates. These are unknown below level 12.
-	// For: operators.
-	// Needs: a login.
-	ListQueueTraffic(context.Context, *ListQueueStatsRequest) (*ListQueueTrafficResponse, error)
 	// Returns the samples that the brokers have taken, merged: of the last hour in steps of 5 s, or of the last day in
 	// steps of 2 min.
 	// For: operators.
@@ -164,9 +145,6 @@ func (UnimplementedStatsServiceServer) ListGroupStats(context.Context, *ListGrou
 }
 func (UnimplementedStatsServiceServer) ListQueueStats(context.Context, *ListQueueStatsRequest) (*ListQueueStatsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListQueueStats not implemented")
-}
-func (UnimplementedStatsServiceServer) ListQueueTraffic(context.Context, *ListQueueStatsRequest) (*ListQueueTrafficResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ListQueueTraffic not implemented")
 }
 func (UnimplementedStatsServiceServer) ReadHistory(context.Context, *ReadHistoryRequest) (*ReadHistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadHistory not implemented")
@@ -246,24 +224,6 @@ func _StatsService_ListQueueStats_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
-func _StatsService_ListQueueTraffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ListQueueStatsRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(StatsServiceServer).ListQueueTraffic(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: StatsService_ListQueueTraffic_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(StatsServiceServer).ListQueueTraffic(ctx, req.(*ListQueueStatsRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _StatsService_ReadHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReadHistoryRequest)
 	if err := dec(in); err != nil {
@@ -300,10 +260,6 @@ var StatsService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListQueueStats",
 			Handler:    _StatsService_ListQueueStats_Handler,
-		},
-		{
-			MethodName: "ListQueueTraffic",
-			Handler:    _StatsService_ListQueueTraffic_Handler,
 		},
 		{
 			MethodName: "ReadHistory",

@@ -40,11 +40,12 @@ impl Calls {
 }
 
 fn request(call: usize) -> v1::ProduceOnceRequest {
-    let mut request = v1::ProduceOnceRequest::default();
-    request.idempotency_key = call.to_string();
-    request.topic = TOPIC.to_owned();
-    request.records = vec![v1::Record { value: Some(call.to_string().into()), ..Default::default() }];
-    request
+    v1::ProduceOnceRequest {
+        idempotency_key: call.to_string(),
+        topic: TOPIC.to_owned(),
+        records: vec![v1::Record { value: Some(call.to_string().into()), ..Default::default() }],
+        ..Default::default()
+    }
 }
 
 #[test]

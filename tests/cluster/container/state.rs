@@ -242,8 +242,8 @@ pub(super) async fn many_keys(cluster: &mut Cluster) {
     const CALLS_MAX_COUNT: u64 = 200_000;
     mqctl(cluster, "topic create keyed -p 1");
     let produce = async |channel: &Channel, number: u64| {
-        let mut request = v1::ProduceOnceRequest::default();
-        request.idempotency_key = format!("{number:0>255}");
+        let mut request =
+            v1::ProduceOnceRequest { idempotency_key: format!("{number:0>255}"), ..Default::default() };
         "keyed".clone_into(&mut request.topic);
         request.records = vec![v1::Record { value: Some("x".into()), ..Default::default() }];
         answer(async || ProducerServiceClient::new(channel.clone()).produce_once(request.clone()).await).await

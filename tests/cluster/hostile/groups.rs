@@ -7,6 +7,7 @@ use mq_kafka_wire::join_group::{self, JoinGroupRequestProtocol};
 use mq_kafka_wire::offset_fetch::{self, OffsetFetchRequestGroup};
 use mq_kafka_wire::{ErrorCode, consumer_group_heartbeat, share_group_heartbeat};
 use mq_proto::v1;
+use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -19,6 +20,8 @@ const METADATA_BYTES: u64 = 4 * KIB;
 const OFFSETS_BYTES: u64 = PARTITIONS as u64 * METADATA_BYTES;
 const CLASSIC_METADATA_BYTES: u64 = MIB;
 const SUBSCRIBED_TOPICS: u64 = 600;
+/// As many as fit into the 16 KiB of a `subscribe`.
+const GRPC_TOPICS: usize = 55;
 const NAME_BYTES: usize = 249;
 /// A larger group takes minutes to join, and adds no memory since the coordinator is filled anyway.
 const CROWD_MAX_COUNT: u64 = 500;
@@ -85,15 +88,20 @@ impl Clients {
         is_taken_by_grpc(self.grpc.commit_offsets(request).await)
     }
 
+    /// Adds a static member that stays in its group without a stream.
     async fn join_by_grpc(&mut self, group: String, member: u64, topics: Vec<String>) -> Result<(), Status> {
-        let request = v1::GroupHeartbeatRequest {
+        let subscribe = v1::Subscribe {
             group,
-            member_id: format!("member-{member}"),
-            subscription: Some(v1::Subscription { topics, ..Default::default() }),
+            topics,
+            instance_id: format!("member-{member}"),
             session_timeout_ms: HOUR_MS,
             ..Default::default()
         };
-        self.grpc.group_heartbeat(request).await.map(drop)
+        let actions = [Action::Subscribe(subscribe), Action::Leave(v1::Leave { coming_back: true })];
+        let requests = actions.map(|action| v1::ConsumeRequest { action: Some(action) });
+        let mut responses = self.grpc.consume(tokio_stream::iter(requests)).await?.into_inner();
+        while responses.message().await?.is_some() {}
+        Ok(())
     }
 
     async fn join_classic(&mut self, group_id: String) -> bool {
@@ -139,12 +147,13 @@ impl Clients {
         loop {
             let taken = [
                 self.commit(next()).await,
-                is_taken_by_grpc(self.join_by_grpc(next(), 0, self.topics.clone()).await),
+                is_taken_by_grpc(self.join_by_grpc(next(), 0, self.topics[..GRPC_TOPICS].to_vec()).await),
                 self.join_classic(next()).await,
                 self.join_consumer_group(next()).await,
                 self.join_share_group(next()).await,
             ];
-            sent_bytes += OFFSETS_BYTES + CLASSIC_METADATA_BYTES + 3 * SUBSCRIBED_TOPICS * NAME_BYTES as u64;
+            sent_bytes += OFFSETS_BYTES + CLASSIC_METADATA_BYTES;
+            sent_bytes += (2 * SUBSCRIBED_TOPICS + GRPC_TOPICS as u64) * NAME_BYTES as u64;
             assert!(groups_count > 0 || !taken.contains(&false), "an empty coordinator refuses: {taken:?}");
             match taken.into_iter().filter(|is_taken| *is_taken).count() {
                 0 => return (groups_count, sent_bytes),

@@ -4,7 +4,7 @@ use super::all_ports::{Load, Target};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
-use mq_proto::v1::streaming_pull_request::Action;
+use mq_proto::v1::work_request::Action;
 use prost::Message;
 use tokio_stream::StreamExt;
 use tonic::Code;
@@ -78,20 +78,14 @@ pub(crate) async fn waiting_receivers(target: &Target<'_>) -> Load {
     /// The calls that are given back for the other loads.
     const SPARED_CALLS: usize = 100;
     target.broker.create_topic("empty", 1).await;
-    let start = v1::StreamingPullStart {
-        group: GROUP.to_owned(),
-        topics: vec!["empty".to_owned()],
-        ..Default::default()
-    };
-    let start = v1::StreamingPullRequest { action: Some(Action::Start(start)) };
+    let start =
+        v1::WorkStart { group: GROUP.to_owned(), topics: vec!["empty".to_owned()], ..Default::default() };
+    let start = v1::WorkRequest { action: Some(Action::Start(start)) };
     let mut streams = Vec::new();
     let refused = 'refused: loop {
         let mut worker = QueueServiceClient::new(target.broker.mqd.channel().await);
         for _ in 0..200 {
-            match worker
-                .streaming_pull(tokio_stream::once(start.clone()).chain(tokio_stream::pending()))
-                .await
-            {
+            match worker.work(tokio_stream::once(start.clone()).chain(tokio_stream::pending())).await {
                 Ok(mut stream) => {
                     stream.get_mut().message().await.expect("the stream starts");
                     streams.push(stream);

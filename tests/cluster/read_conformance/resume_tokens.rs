@@ -3,14 +3,13 @@
 use super::reader::End;
 use super::scene::{PASSWORD, TOPIC, Target};
 use super::sockets::json_search;
-use mq_client::{Client, Credentials, Options, Search, v1};
+use mq_client::{Client, Credentials, Options, v1};
 use serde_json::json;
 
 /// Searches that have returned the offsets 0 and 1.
 pub(super) struct FirstPage {
     target: Target,
     client: Client,
-    search: Search,
     next_request: v1::SearchRequest,
     json_response: String,
 }
@@ -24,19 +23,29 @@ impl FirstPage {
         let mut search = client.search(request.clone()).await.expect("the topic is readable");
         while let Some(response) = search.next().await.expect("the topic is readable") {
             request.resume = response.remaining;
+            request.resume_token = response.resume_token;
         }
 
         let json_response = json_search(target, "", &json!({"topic": TOPIC, "maxMatches": 2})).await;
-        FirstPage { target, client, search, next_request: request, json_response }
+        FirstPage { target, client, next_request: request, json_response }
     }
 
     pub(super) async fn resume(self) -> [Result<(), End>; 2] {
-        let resumed = self.client.resume_search(self.next_request, &self.search).await;
+        let resumed = self.client.search(self.next_request).await;
         let of_client = resumed.map(drop).map_err(|error| End::of(error.reason().as_str_name()));
 
         let token = header(&self.json_response, "mq-resume-token").expect("every search has a token");
         let request = json!({"topic": TOPIC, "resume": [{"fromOffset": 2}]});
         let response = json_search(self.target, &format!("mq-resume-token: {token}\r\n"), &request).await;
+        let by_field = json!({"topic": TOPIC, "resume": [{"fromOffset": 2}], "resumeToken": token});
+        let field_response = json_search(self.target, "", &by_field).await;
+        assert!(
+            self.json_response.contains(&format!(r#""resumeToken":"{token}""#)),
+            "{}",
+            self.json_response
+        );
+        assert_eq!(header(&field_response, "mq-reason"), header(&response, "mq-reason"));
+
         let of_json = header(&response, "mq-reason").map(End::of).map_or(Ok(()), Err);
         [of_client, of_json]
     }

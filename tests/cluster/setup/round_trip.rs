@@ -138,9 +138,11 @@ async fn create(mqd: &Mqd, objects: Vec<Object>) {
                     .expect("the rule is added");
             }
             Object::KafkaAcl { principal, group, operation } => {
-                let mut acl = v1::KafkaAcl::default();
-                acl.principal = format!("User:{principal}");
-                acl.resource_name = group;
+                let mut acl = v1::KafkaAcl {
+                    principal: format!("User:{principal}"),
+                    resource_name: group,
+                    ..Default::default()
+                };
                 "*".clone_into(&mut acl.host);
                 acl.resource_type = 3; // a group
                 acl.pattern_type = 3; // literal

@@ -30,8 +30,7 @@ impl Baseline {
         self.check_or(present, |_| false);
     }
 
-    /// The same as [`Baseline::check`], where a fact that is not listed any more may still hold: a bound that was widened,
-    /// or a name that has become an alias.
+    /// The same as [`Baseline::check`], where a fact that is not listed any more may still hold: a bound that was widened.
     #[track_caller]
     pub(super) fn check_or(&self, present: &Facts, still_holds: impl Fn(&str) -> bool) {
         let complaints = self.compare(present, still_holds, is_updating());
@@ -46,8 +45,8 @@ impl Baseline {
         let (path, mut complaints) = (self.path.display(), String::new());
         if !gone.is_empty() {
             complaints += &format!(
-                "This change breaks programs: facts of {path} do not hold any more. Restore them, and keep a former name \
-                 as an alias.\n{gone}"
+                "This change breaks programs: facts of {path} do not hold any more. Restore them, or delete their lines \
+                 and give the upgrade step in the changelog.\n{gone}"
             );
         }
         if adds {

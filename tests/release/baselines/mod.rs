@@ -5,8 +5,6 @@ mod admin_routes;
 mod baseline;
 mod configs;
 mod exit_codes;
-mod first_client;
-mod first_servers;
 mod flags;
 mod http_routes;
 mod json;

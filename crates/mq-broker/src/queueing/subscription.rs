@@ -347,8 +347,8 @@ impl Subscription {
     }
 
     /// Ends the consumer. The records that it still holds are ready again before a successor gets any. They count as
-    /// failed, unless the broker stops or their leader was lost. See also [`SubscribeOptions::keeps_locks`] and
-    /// [`WorkerOptions::session_name`]. Returns how many subscribers are left.
+    /// failed, unless the broker stops or their leader was lost. See also [`WorkerOptions::session_name`].
+    /// Returns how many subscribers are left.
     pub async fn close(&self) -> u32 {
         // In a task of its own, so that it is finished even if the caller goes away.
         let shared = Arc::clone(&self.shared);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{ConsumerEvent, inbox::Inbox};
 use crate::{
-    error::{ClientError, Failure},
+    error::{ClientError, refusal},
     reader::with_partition,
 };
 
@@ -382,10 +382,6 @@ impl Partitions {
     fn drop_records(&mut self, keys: &BTreeSet<Key>) {
         self.credit_to_return_bytes += self.inbox.remove(keys);
     }
-}
-
-fn refusal(reason: ErrorReason, message: String) -> ClientError {
-    ClientError::Refused(Box::new(Failure { reason, message, ..Failure::default() }))
 }
 
 fn lost_before_commit() -> ClientError {

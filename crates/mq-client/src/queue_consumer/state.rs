@@ -36,13 +36,9 @@ pub(super) struct State {
     wants_records: bool,
     is_closing: bool,
     call: Call,
-    /// The oldest brokers always fill `records_max`.
-    pub(super) takes_limits: bool,
     taken: TakenRecords,
-    /// Copies of the tokens that were taken when the last call ended.
-    carried: Vec<Bytes>,
-    /// The queues' `lock.ms`; `None`: the call is a StreamingPull.
-    queue_lock: Option<Duration>,
+    /// The queues' `lock.ms`, which is known once a call has started.
+    queue_lock: Duration,
     shortest_lock: Option<Duration>,
 }
 
@@ -80,10 +76,8 @@ impl State {
             wants_records: true,
             is_closing: false,
             call: Call::default(),
-            takes_limits: true,
             taken: TakenRecords::default(),
-            carried: Vec::new(),
-            queue_lock: None,
+            queue_lock: Duration::MAX,
             shortest_lock: None,
         }
     }
@@ -126,7 +120,7 @@ impl State {
     pub(super) fn acknowledge(&mut self, mut ack: Ack, now: Instant) -> i64 {
         if ack.action() == AckAction::Renew {
             // The consumer has to know when the lock ends.
-            ack.delay_ms = ack.delay_ms.or(self.queue_lock.map(milliseconds));
+            ack.delay_ms = ack.delay_ms.or(Some(milliseconds(self.queue_lock)));
         }
         for token in &ack.lock_tokens {
             match ack.action() {
@@ -148,12 +142,6 @@ impl State {
         self.stop();
         self.is_closing = true;
         self.give_back();
-
-        // Without a session, the end of the present call would not release these.
-        if self.queue_lock.is_none() {
-            let carried = self.carried.drain(..).filter(|token| self.taken.remove(token));
-            self.acks.add(Author::Consumer, ack(AckAction::Return, carried));
-        }
     }
 
     /// Whether the call can end without costing a record an attempt, except those that the application has kept.
@@ -169,7 +157,7 @@ impl State {
 
     /// Gives back the prefetched records, and takes no others until the application asks again.
     fn pause(&mut self) {
-        self.call.is_paused |= self.takes_limits && !self.call.prefetched.is_empty();
+        self.call.is_paused |= !self.call.prefetched.is_empty();
         self.give_back();
     }
 
@@ -177,7 +165,7 @@ impl State {
         match event {
             Event::Started(started) => {
                 self.call.has_started = true;
-                self.queue_lock = (started.queue_lock_ms > 0).then(|| duration(started.queue_lock_ms));
+                self.queue_lock = duration(started.queue_lock_ms);
             }
             Event::Locked(locked) => self.prefetch(locked, now),
             Event::Stopped(_) => self.call.has_stopped = true,
@@ -240,16 +228,15 @@ impl State {
     }
 
     pub(super) fn call_ended(&mut self) {
-        // Resuming the session would release these too, but either broker may be older than 0.15.
+        // Resuming the session releases these too. As acks, they also make a closing consumer wait for the next call.
         self.give_back();
-        self.carried = self.taken.tokens().map(|token| Bytes::copy_from_slice(token)).collect();
         self.call = Call::default();
         self.acks.call_ended();
     }
 
     /// For how long a record stays locked after its token was dropped.
     fn dropped_max(&self) -> Duration {
-        if self.options.lock.is_zero() { self.queue_lock.unwrap_or(Duration::MAX) } else { self.options.lock }
+        if self.options.lock.is_zero() { self.queue_lock } else { self.options.lock }
     }
 
     /// How often [`State::tick`] must be called.
@@ -263,10 +250,8 @@ impl State {
             return;
         }
 
-        // A broker without limits would send the same records again at once.
-        let patience =
-            if self.takes_limits { self.patience } else { self.patience.max(self.options.hold_max) };
-        if self.call.prefetched.front().is_some_and(|first| now.duration_since(first.arrived_at) > patience) {
+        let oldest = self.call.prefetched.front();
+        if oldest.is_some_and(|first| now.duration_since(first.arrived_at) > self.patience) {
             if self.batch_size.is_asking() {
                 // The application asks without waiting. If it comes back less often than this, it would never get any.
                 self.patience = self.patience.saturating_mul(2);
@@ -289,11 +274,9 @@ impl State {
             self.acks.add(Author::Consumer, renewal);
         }
 
-        // In a session, a record takes up room until it is answered, even after its lock has ended.
+        // A record takes up room until it is answered, even after its lock has ended.
         let expired = self.taken.remove_expired(now);
-        if self.queue_lock.is_some() {
-            self.acks.add(Author::Consumer, ack(AckAction::Release, expired));
-        }
+        self.acks.add(Author::Consumer, ack(AckAction::Release, expired));
     }
 
     /// How many records the application has or waits for. The broker adds the prefetch.
@@ -312,9 +295,8 @@ impl State {
         if !self.wants_records && !self.call.is_stop_sent {
             self.call.is_stop_sent = send(Action::Stop(StreamingPullStop {}));
         }
-        let mut limit = WorkLimit::default();
-        limit.concurrency = self.concurrency();
-        if self.call.has_started && self.takes_limits && self.call.sent_concurrency != limit.concurrency {
+        let limit = WorkLimit { concurrency: self.concurrency() };
+        if self.call.has_started && self.call.sent_concurrency != limit.concurrency {
             if !send(Action::Limit(limit)) {
                 return;
             }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mq_proto::v1::{
-    ErrorReason, StreamingPullResponse, WorkClose, WorkHeartbeat, WorkRequest, WorkResponse, WorkStart,
-    work_request::Action, work_response::Event,
+    ErrorReason, WorkClose, WorkHeartbeat, WorkRequest, WorkResponse, WorkStart, work_request::Action,
+    work_response::Event,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
-    Locks, QueueOptions, fallback,
+    Locks, QueueOptions,
     state::{duration, milliseconds},
 };
 use crate::{
@@ -28,20 +28,12 @@ const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-enum AnyCall {
-    Work(Call<WorkRequest, WorkResponse>),
-    Fallback(Call<WorkRequest, StreamingPullResponse>),
-}
-
-#[derive(Debug)]
 pub(super) struct Stream {
     client: Client,
     start: WorkStart,
     options: QueueOptions,
     locks: Locks,
-    call: Option<AnyCall>,
-    /// False for a broker that is older than the action `limit`.
-    pub(super) takes_limits: bool,
+    call: Option<Call<WorkRequest, WorkResponse>>,
     /// Since when the consumer has been trying to start a call.
     starting_since: Option<Instant>,
     retry_at: Instant,
@@ -57,13 +49,15 @@ impl Stream {
         options: &QueueOptions,
         locks: Locks,
     ) -> Stream {
-        let mut start = WorkStart::default();
-        start.group = group.to_owned();
-        start.topics = topics;
-        // 0 would mean the broker's default, or no limit.
-        start.max_outstanding_records = i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX);
-        start.max_outstanding_bytes = i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX);
-        start.hold_ms = milliseconds(options.hold_max.max(options.lock));
+        let mut start = WorkStart {
+            group: group.to_owned(),
+            topics,
+            // 0 would mean the broker's default, or no limit.
+            max_outstanding_records: i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX),
+            max_outstanding_bytes: i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX),
+            hold_ms: milliseconds(options.hold_max.max(options.lock)),
+            ..Default::default()
+        };
         if locks == Locks::Durable {
             start.session_id = uuid::Uuid::new_v4().to_string();
         }
@@ -74,7 +68,6 @@ impl Stream {
             options: options.clone(),
             locks,
             call: None,
-            takes_limits: true,
             starting_since: None,
             retry_at: Instant::now(),
             heartbeat_at: Instant::now(),
@@ -101,16 +94,11 @@ impl Stream {
 
     /// Sends an action. False if there is no call, or too many actions wait.
     pub(super) fn send(&self, action: Action) -> bool {
-        let Some(AnyCall::Work(Call { actions, .. }) | AnyCall::Fallback(Call { actions, .. })) = &self.call
-        else {
-            return false;
-        };
-        actions.try_send(request(action)).is_ok()
+        self.call.as_ref().is_some_and(|call| call.actions.try_send(request(action)).is_ok())
     }
 
     pub(super) fn send_heartbeat_if_due(&mut self, now: Instant) {
-        let mut heartbeat = WorkHeartbeat::default();
-        heartbeat.timeout_ms = Some(milliseconds(self.heartbeat_timeout));
+        let heartbeat = WorkHeartbeat { timeout_ms: Some(milliseconds(self.heartbeat_timeout)) };
         if now >= self.heartbeat_at && self.send(Action::Heartbeat(heartbeat)) {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL_MAX.min(self.heartbeat_timeout / 4);
         }
@@ -118,17 +106,9 @@ impl Stream {
 
     /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
     pub(super) async fn receive(&mut self) -> Result<Option<Event>, ClientError> {
-        let brokers = &self.client.brokers;
-        let (broker, received) = match &mut self.call {
-            None => return self.connect().await,
-            Some(AnyCall::Work(call)) => {
-                (call.broker.clone(), call.receive(brokers).await.map(|it| it?.event))
-            }
-            Some(AnyCall::Fallback(call)) => {
-                let received = call.receive(brokers).await;
-                (call.broker.clone(), received.map(|it| fallback::event(it?, &mut self.takes_limits)))
-            }
-        };
+        let Some(call) = &mut self.call else { return self.connect().await };
+        let broker = call.broker.clone();
+        let received = call.receive(&self.client.brokers).await.map(|response| response?.event);
         let event = match received {
             Ok(Some(event)) => event,
             Ok(None) => return Ok(None),
@@ -150,23 +130,23 @@ impl Stream {
 
     /// Closes the session, and waits until the broker has released its records, or falls silent.
     pub(super) async fn end(self) {
-        match self.call {
-            Some(AnyCall::Work(call)) => close(&self.client, call).await,
-            Some(AnyCall::Fallback(call)) => close(&self.client, call).await,
-            None => {}
-        }
+        let Some(Call { broker, actions, mut responses, .. }) = self.call else { return };
+        let half_closed =
+            async move { actions.send(request(Action::Close(WorkClose::default()))).await.is_ok() };
+        let ended = futures::future::join(half_closed, drain(&self.client.brokers, &broker, &mut responses));
+        let _ = timeout(self.client.options().request_timeout, ended).await;
     }
 
     async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        let opened = open(&self.client, &broker, &self.options, self.locks).await;
+        let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
+        let opened = Call::open(&self.client.brokers, &broker, work).await;
         match opened {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
         }
-        self.takes_limits = true;
         Ok(None)
     }
 
@@ -189,38 +169,8 @@ impl Stream {
     }
 }
 
-/// Tries Work first each time, because the broker may have been upgraded.
-async fn open(
-    client: &Client,
-    broker: &Connection,
-    options: &QueueOptions,
-    locks: Locks,
-) -> Result<AnyCall, ClientError> {
-    // An application that manages its locks itself may do so with unary calls, of which a session would not learn.
-    if !options.hold_max.is_zero() {
-        let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
-        match Call::open(&client.brokers, broker, work).await {
-            Err(error) if error.is_unknown_call() || error.reason() == ErrorReason::Unimplemented => {}
-            opened => return opened.map(AnyCall::Work),
-        }
-    }
-
-    let lock_ms = milliseconds(options.lock);
-    let begin = |broker, actions| fallback::begin(broker, actions, locks, lock_ms);
-    Call::open(&client.brokers, broker, begin).await.map(AnyCall::Fallback)
-}
-
-async fn close<Response>(client: &Client, call: Call<WorkRequest, Response>) {
-    let Call { broker, actions, mut responses, .. } = call;
-    let half_closed = async move { actions.send(request(Action::Close(WorkClose::default()))).await.is_ok() };
-    let ended = futures::future::join(half_closed, drain(&client.brokers, &broker, &mut responses));
-    let _ = timeout(client.options().request_timeout, ended).await;
-}
-
 fn request(action: Action) -> WorkRequest {
-    let mut request = WorkRequest::default();
-    request.action = Some(action);
-    request
+    WorkRequest { action: Some(action) }
 }
 
 /// The error of an ack that may succeed if it is sent again. A broker reports that only when it stops, or has not

@@ -4,7 +4,7 @@
 //! count tells when the application has dropped it.
 //!
 //! A lock lasts for the hold time, so most need no attention. One is shortened when its token is dropped, and extended if it
-//! would end too early: it was prefetched, or comes from a broker before 0.15.
+//! would end too early because the record was prefetched.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -140,7 +140,6 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
             }
             stream.start(inner.state.call_opened(), inner.state.held_tokens());
         }
-        inner.state.takes_limits = stream.takes_limits;
         match received {
             Ok(Some(event)) => inner.state.receive(event, Instant::now()),
             Ok(None) if stream.is_open() => continue,

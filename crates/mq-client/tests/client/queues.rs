@@ -4,20 +4,10 @@ use std::{net::TcpListener, time::Duration};
 
 use mq_client::{
     Client, Locks, QueueConsumer, QueueOptions,
-    v1::{
-        Ack, AckAction, AcknowledgeRequest, ConfigureQueueRequest, Delivery, PeekRequest, RecordState,
-        StreamingPullRequest, StreamingPullResponse,
-        queue_service_client::QueueServiceClient,
-        queue_service_server::{QueueService, QueueServiceServer},
-    },
+    v1::{ConfigureQueueRequest, Delivery, PeekRequest, RecordState},
 };
 use mq_testkit::{Running, within};
 use tokio::{io::copy_bidirectional, net::TcpStream, sync::mpsc, task::JoinSet, time::timeout};
-use tokio_stream::StreamExt;
-use tonic::{
-    Request, Response, Status, Streaming,
-    transport::{Server, server::TcpIncoming},
-};
 
 use crate::broker::{Connected, send, start};
 
@@ -187,25 +177,17 @@ async fn a_dropped_consumer_releases_its_records_before_the_grace_period_ends() 
 }
 
 #[tokio::test]
-async fn an_application_may_renew_its_lock_with_a_unary_call() {
-    let running = start_with(1).await;
-    let options =
-        QueueOptions { lock: Duration::from_secs(4), hold_max: Duration::ZERO, ..QueueOptions::default() };
-    let mut worker = running.client.queue_consumer("g", ["t"], options).await.expect("it starts");
-    let lock_tokens = vec![take(&mut worker, 1).await.remove(0).lock_token];
-    let renew =
-        Ack { lock_tokens, action: AckAction::Renew.into(), delay_ms: Some(600_000), ..Ack::default() };
-    let request = AcknowledgeRequest { group: "g".into(), acks: vec![renew] };
-    assert_eq!(running.client.acknowledge(request).await.expect("it is valid"), []);
-    assert!(timeout(Duration::from_secs(6), worker.next()).await.is_err(), "the record has come again");
+async fn a_hold_time_of_zero_is_refused() {
+    let running = start_with(0).await;
+    let options = QueueOptions { hold_max: Duration::ZERO, ..QueueOptions::default() };
+    let refused = running.client.queue_consumer("g", ["t"], options).await.expect_err("it is invalid");
+    assert!(refused.to_string().contains("hold_max is zero"), "{refused}");
 }
 
 #[tokio::test]
 async fn an_expired_lock_frees_the_only_room() {
     const SHORT: Duration = Duration::from_secs(1);
-    for (lock, hold_max, keeps_token) in
-        [(SHORT, Duration::MAX, false), (SHORT, Duration::ZERO, true), (Duration::ZERO, SHORT, true)]
-    {
+    for (lock, hold_max, keeps_token) in [(SHORT, Duration::MAX, false), (Duration::ZERO, SHORT, true)] {
         let running = start_with(1).await;
         let options = QueueOptions { records_max: 1, lock, hold_max, ..QueueOptions::default() };
         let mut worker = running.client.queue_consumer("g", ["t"], options).await.expect("it starts");
@@ -221,45 +203,6 @@ async fn a_worker_that_acknowledges_nothing_gets_exactly_records_max() {
     let _held = take(&mut worker, 100).await;
     timeout(Duration::from_millis(200), worker.next()).await.expect_err("there is no room");
     assert_eq!(locked_count(&running.client).await, 100);
-}
-
-/// Relays `StreamingPull` to a broker, and lacks `Work` like a broker before 0.15.
-struct WithoutWork {
-    broker_url: String,
-}
-
-#[tonic::async_trait]
-impl QueueService for WithoutWork {
-    type StreamingPullStream = Streaming<StreamingPullResponse>;
-
-    async fn streaming_pull(
-        &self,
-        call: Request<Streaming<StreamingPullRequest>>,
-    ) -> Result<Response<Self::StreamingPullStream>, Status> {
-        assert!(call.metadata().contains_key("mq-keep-locks"));
-        let mut broker = QueueServiceClient::connect(self.broker_url.clone()).await.expect("it listens");
-        broker.streaming_pull(call.into_inner().map_while(Result::ok)).await
-    }
-}
-
-#[tokio::test]
-async fn with_an_older_broker_the_locks_are_short_and_renewed() {
-    let running = start_with(20).await;
-    let (listener, address) = mq_testkit::listen().await;
-    let older = WithoutWork { broker_url: format!("http://{}", running.client.endpoint()) };
-    let server = Server::builder().add_service(QueueServiceServer::new(older));
-    tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
-    let client = Client::connect([address.to_string()], Default::default()).await.expect("it listens");
-
-    let mut worker = worker(&client, Duration::from_secs(4)).await;
-    let mut held = within(worker.next()).await.expect("the stream works");
-    assert_eq!(held.lock_ms, 4_000);
-    held.deliveries.extend(take(&mut worker, 19).await);
-
-    timeout(Duration::from_secs(5), worker.next()).await.expect_err("the records stay locked");
-    worker.accept(held.deliveries.into_iter().map(|delivery| delivery.lock_token));
-    worker.close().await.expect("the locks are held");
-    assert_eq!(locked_count(&running.client).await, 0);
 }
 
 #[tokio::test]

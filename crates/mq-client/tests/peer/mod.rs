@@ -208,12 +208,10 @@ impl Peer {
 
 #[tonic::async_trait]
 impl ProducerService for Peer {
-    type ProduceStreamStream = Responses<v1::ProduceStreamResponse>;
-
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+    ) -> Result<Response<Responses<v1::ProduceStreamResponse>>, Status> {
         if let Some(calls) = &self.produce_calls {
             return Ok(Response::new(hand_over(calls, request.into_inner())));
         }
@@ -227,40 +225,6 @@ impl ProducerService for Peer {
             (on_produce.lock().expect("no panic while it is held"))(request)
         });
         Ok(Response::new(Box::pin(responses)))
-    }
-
-    async fn produce(&self, _: Request<v1::ProduceRequest>) -> Result<Response<v1::ProduceResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-
-    type WatchUnresolvedStream = tokio_stream::Empty<Result<mq_client::v1::WatchUnresolvedResponse, Status>>;
-
-    async fn recall(
-        &self,
-        _: Request<mq_client::v1::RecallRequest>,
-    ) -> Result<Response<mq_client::v1::RecallResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn prepare(
-        &self,
-        _: Request<mq_client::v1::PrepareRequest>,
-    ) -> Result<Response<mq_client::v1::PrepareResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn resolve(
-        &self,
-        _: Request<mq_client::v1::ResolveRequest>,
-    ) -> Result<Response<mq_client::v1::ResolveResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn watch_unresolved(
-        &self,
-        _: Request<mq_client::v1::WatchUnresolvedRequest>,
-    ) -> Result<Response<Self::WatchUnresolvedStream>, Status> {
-        Err(Status::unimplemented(""))
     }
 
     async fn init_producer(
@@ -277,21 +241,10 @@ impl ProducerService for Peer {
 
 #[tonic::async_trait]
 impl ConsumerService for Peer {
-    type ReadStream = Responses<v1::ReadResponse>;
-    type FetchStreamStream = Responses<v1::FetchStreamResponse>;
-
-    async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-
-    async fn fetch(&self, _: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-
     async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
-    ) -> Result<Response<Self::FetchStreamStream>, Status> {
+    ) -> Result<Response<Responses<v1::FetchStreamResponse>>, Status> {
         if let Some(status) = self.fetch_refusals.lock().expect("no panic while it is held").pop_front() {
             return Err(status);
         }

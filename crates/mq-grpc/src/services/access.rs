@@ -138,14 +138,14 @@ async fn import_kafka_acls(
     let import =
         call.broker.access().import_kafka_acls(&acls, request.validate_only).await.map_err(counted)?;
 
-    let mut response = v1::ImportKafkaAclsResponse::default();
-    response.added_count = import.added.len() as i64;
-    response.existing_count = import.existing_count as i64;
-    response.unmatched = import.unmatched.iter().map(messages::kafka_acl_message).collect();
+    let mut response = v1::ImportKafkaAclsResponse {
+        added_count: import.added.len() as i64,
+        existing_count: import.existing_count as i64,
+        unmatched: import.unmatched.iter().map(messages::kafka_acl_message).collect(),
+        ..Default::default()
+    };
     for (index, reason) in import.skipped {
-        let mut skipped = v1::SkippedKafkaAcl::default();
-        skipped.acl = Some(request.acls[index].clone());
-        skipped.reason = reason;
+        let skipped = v1::SkippedKafkaAcl { acl: Some(request.acls[index].clone()), reason };
         response.skipped.push(skipped);
     }
     call.budget.hand_over(call.budget.acquire_in_time(prost::Message::encoded_len(&response)).await?);

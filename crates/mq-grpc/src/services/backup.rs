@@ -18,7 +18,7 @@ use standby::{describe_standby, hand_over, promote_standby, start_standby};
 pub(crate) struct Backups;
 
 service! {
-    impl BackupService for Backups, VerifyBackupStream of v1::VerifyBackupResponse;
+    impl BackupService for Backups;
     describe_backups(v1::DescribeBackupsRequest) -> v1::DescribeBackupsResponse;
     create_backup(v1::CreateBackupRequest) -> v1::CreateBackupResponse;
     schedule_backups(v1::ScheduleBackupsRequest) -> v1::ScheduleBackupsResponse;
@@ -26,7 +26,6 @@ service! {
     verify_backup(v1::VerifyBackupRequest) -> Responses<v1::VerifyBackupResponse>;
     delete_backup(v1::DeleteBackupRequest) -> v1::DeleteBackupResponse;
     restore_backup(v1::RestoreBackupRequest) -> v1::RestoreBackupResponse;
-    salvage_backup(v1::SalvageBackupRequest) -> v1::SalvageBackupResponse;
     list_restore_gaps(v1::ListRestoreGapsRequest) -> v1::ListRestoreGapsResponse;
     cancel_restore(v1::CancelRestoreRequest) -> v1::CancelRestoreResponse;
     claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
@@ -117,22 +116,9 @@ async fn delete_backup(call: &Call, request: v1::DeleteBackupRequest) -> Answer<
 }
 
 async fn restore_backup(call: &Call, request: v1::RestoreBackupRequest) -> Answer<v1::RestoreBackupResponse> {
-    restore(call, request, false).await
-}
-
-async fn salvage_backup(call: &Call, request: v1::SalvageBackupRequest) -> Answer<v1::SalvageBackupResponse> {
-    let restore = restore(call, request.restore.unwrap_or_default(), true).await?;
-    Ok(v1::SalvageBackupResponse { restore: Some(restore) })
-}
-
-async fn restore(
-    call: &Call,
-    request: v1::RestoreBackupRequest,
-    skips_damage: bool,
-) -> Answer<v1::RestoreBackupResponse> {
-    let v1::RestoreBackupRequest { selector, topic, new_name, validate_only } = request;
+    let v1::RestoreBackupRequest { selector, topic, new_name, validate_only, skip_damaged } = request;
     let selection = selector.unwrap_or_default().into();
-    let request = RestoreRequest { selection, topic, new_name, skips_damage, validate_only };
+    let request = RestoreRequest { selection, topic, new_name, skips_damage: skip_damaged, validate_only };
     let BegunRestore { token, backup: found, plan } = call.broker.backups().restore(request).await?;
     let backup = v1::Backup {
         topic_count: plan.topics.len() as i32,
@@ -145,6 +131,7 @@ async fn restore(
         restore_id: restore_id(token),
         backup: Some(backup),
         user_count: plan.users_count as i32,
+        skips_damaged: skip_damaged,
     })
 }
 

@@ -75,7 +75,7 @@ struct FetchLimits {
 }
 
 service! {
-    impl ConsumerService for Consumer, ReadStream of v1::ReadResponse, FetchStreamStream of v1::FetchStreamResponse;
+    impl ConsumerService for Consumer;
     read(v1::ReadRequest) -> Responses<v1::ReadResponse>;
     fetch_stream(Streaming<v1::FetchStreamRequest>) -> Responses<v1::FetchStreamResponse>;
     fetch(v1::FetchRequest, time_left) -> v1::FetchResponse;

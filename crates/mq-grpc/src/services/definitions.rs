@@ -17,8 +17,8 @@ pub(super) async fn import_definitions(
 ) -> Answer<v1::ImportDefinitionsResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let into_host = Some(request.virtual_host).filter(|name| !name.is_empty());
-    let options =
-        ImportOptions { into_host, allows_collisions: call.flags.allows_collisions, is_startup: false };
+    let allows_collisions = request.allow_collisions || call.flags.allows_collisions;
+    let options = ImportOptions { into_host, allows_collisions, is_startup: false };
     let mut import = Import::check(&call.broker, request.file, options).await?;
     let mut next_step = not_negative("first_step", request.first_step)?;
     if next_step == 0 {
@@ -69,14 +69,14 @@ pub(super) async fn apply_state(
     let may_apply = import.report.problems.is_empty() && are_deletions_allowed && !request.validate_only;
     let done_count = if may_apply { import.apply_for_a_while(&call.broker, 0).await? } else { 0 };
 
-    let mut response = v1::ApplyStateResponse::default();
-    response.remaining_step_count = (import.steps_count() - done_count) as i32;
-    response.problems = import.report.problems;
-    response.deletions = import.report.losses;
-    response.changes = import.report.changes;
-    response.notes = import.report.notes;
-    response.unlisted = import.report.unlisted;
-    Ok(response)
+    Ok(v1::ApplyStateResponse {
+        remaining_step_count: (import.steps_count() - done_count) as i32,
+        problems: import.report.problems,
+        deletions: import.report.losses,
+        changes: import.report.changes,
+        notes: import.report.notes,
+        unlisted: import.report.unlisted,
+    })
 }
 
 pub(super) async fn export_state(
@@ -84,10 +84,7 @@ pub(super) async fn export_state(
     request: v1::ExportStateRequest,
 ) -> Answer<v1::ExportStateResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let export = || async {
-        let mut response = v1::ExportStateResponse::default();
-        response.file = definitions::export_state(&call.broker).await?;
-        Ok(response)
-    };
+    let export =
+        || async { Ok(v1::ExportStateResponse { file: definitions::export_state(&call.broker).await? }) };
     within_budget(call, EXPORT_BYTES, export).await
 }

@@ -17,10 +17,8 @@ use mq_broker::api::{Error, GroupCall, invalid};
 use mq_broker::groups;
 use mq_broker::{BrokerSession, OffsetSpec, ResolvedPartition};
 use mq_port::COPIES;
-use mq_port::grpc::time_left;
 use mq_proto::v1;
 use mq_proto::v1::group_service_server::GroupService;
-use std::time::Duration;
 use tonic::Streaming;
 
 /// How many offsets of a seek are looked up at the same time.
@@ -34,10 +32,9 @@ const STAGED_RETRY_MS: u32 = 200;
 pub(crate) struct Group;
 
 service! {
-    impl GroupService for Group, ConsumeStream of v1::ConsumeResponse;
+    impl GroupService for Group;
     consume(Streaming<v1::ConsumeRequest>, client_id) -> Responses<v1::ConsumeResponse>;
     receive(Streaming<v1::ReceiveRequest>, client_id) -> Responses<v1::ReceiveResponse>;
-    group_heartbeat(v1::GroupHeartbeatRequest, client_id, time_left) -> v1::GroupHeartbeatResponse;
     commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
@@ -47,29 +44,6 @@ service! {
     list_group_history(v1::ListGroupHistoryRequest) -> v1::ListGroupHistoryResponse;
     remove_member(v1::RemoveMemberRequest) -> v1::RemoveMemberResponse;
     delete_group(v1::DeleteGroupRequest) -> v1::DeleteGroupResponse;
-}
-
-async fn group_heartbeat(
-    call: &Call,
-    request: v1::GroupHeartbeatRequest,
-    client_id: String,
-    time_left: Option<Duration>,
-) -> Answer<v1::GroupHeartbeatResponse> {
-    let v1::GroupHeartbeatRequest { subscription, owned, .. } = &request;
-    let item_count = subscription.as_ref().map_or(0, |given| given.topics.len())
-        + owned.as_ref().map_or(0, |given| given.partitions.len());
-    let _admitted = call.shared.waiting.admit(&request, item_count)?;
-    let mut heartbeat = messages::heartbeat(&call.broker, request, client_id)?;
-    // The coordinator ends a wait at its next tick, and the response must still come before the deadline.
-    let wait_ms_max = time_left.and_then(|left| u32::try_from(left.as_millis() / 2).ok());
-    heartbeat.max_wait_ms = heartbeat.max_wait_ms.min(wait_ms_max.unwrap_or(u32::MAX));
-    // Nothing is reserved while a heartbeat is held. One that is repeated for its large assignment is not held.
-    let answered = within_budget(call, 0, || {
-        let request = heartbeat.clone();
-        heartbeat.max_wait_ms = 0;
-        async move { Ok(messages::heartbeat_response(&ask(call, request).await?)) }
-    });
-    call.until_stopping(answered).await
 }
 
 async fn commit_offsets(call: &Call, request: v1::CommitOffsetsRequest) -> Answer<v1::CommitOffsetsResponse> {

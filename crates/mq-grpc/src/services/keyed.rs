@@ -142,10 +142,8 @@ pub(super) async fn produce_once(
     add_records(&mut keyed, 0, request.records, &request.partitions)?;
 
     let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
-    let mut response = v1::ProduceOnceResponse::default();
-    (response.partitions, response.offsets) = places(&answer);
-    response.is_repeat = answer.is_repeat;
-    Ok(response)
+    let (partitions, offsets) = places(&answer);
+    Ok(v1::ProduceOnceResponse { partitions, offsets, is_repeat: answer.is_repeat })
 }
 
 pub(super) async fn produce_atomic(
@@ -169,10 +167,8 @@ pub(super) async fn produce_atomic(
     }
 
     let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
-    let mut response = v1::ProduceAtomicResponse::default();
-    (response.partitions, response.offsets) = places(&answer);
-    response.is_repeat = answer.is_repeat;
-    Ok(response)
+    let (partitions, offsets) = places(&answer);
+    Ok(v1::ProduceAtomicResponse { partitions, offsets, is_repeat: answer.is_repeat })
 }
 
 /// A call without records.

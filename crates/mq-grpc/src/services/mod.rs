@@ -9,14 +9,12 @@
 /// semicolon adds an optional extension of the request. To send headers, `name` returns a `tonic::Response`.
 macro_rules! service {
     (
-        impl $service:ident for $server:ident $(, $stream:ident of $item:ty)*;
+        impl $service:ident for $server:ident;
         $($name:ident($request:ty $(, $header:ident)* $(; $extension:ident)?)
             -> $($response:ident)::+ $(<$message:ty>)?;)+
     ) => {
         #[tonic::async_trait]
         impl $service for $server {
-            $(type $stream = $crate::services::response_stream::Responses<$item>;)*
-
             $(async fn $name(
                 &self,
                 request: tonic::Request<$request>,

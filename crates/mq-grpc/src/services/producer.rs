@@ -33,7 +33,7 @@ const KEYLESS_TOPICS_MAX: usize = 100_000;
 pub(crate) struct Producer;
 
 service! {
-    impl ProducerService for Producer, ProduceStreamStream of v1::ProduceStreamResponse, WatchUnresolvedStream of v1::WatchUnresolvedResponse;
+    impl ProducerService for Producer;
     produce(v1::ProduceRequest, time_left, header_key) -> v1::ProduceResponse;
     produce_once(v1::ProduceOnceRequest, time_left, header_key) -> v1::ProduceOnceResponse;
     produce_atomic(v1::ProduceAtomicRequest, time_left, header_key) -> v1::ProduceAtomicResponse;

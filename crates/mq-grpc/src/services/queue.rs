@@ -7,12 +7,10 @@ mod pull;
 mod results;
 mod start;
 mod stream;
-mod streaming_pull;
 
 use self::acks::Acks;
 use self::pull::pull;
 use self::stream::work;
-use self::streaming_pull::streaming_pull;
 use super::admin::page_size;
 use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, within_budget};
 use super::group::messages::{client_id, not_negative};
@@ -44,8 +42,7 @@ const EMPTY_PAGES_MAX_COUNT: usize = 16;
 pub(crate) struct Queue;
 
 service! {
-    impl QueueService for Queue, StreamingPullStream of v1::StreamingPullResponse;
-    streaming_pull(Streaming<v1::StreamingPullRequest>, client_id) -> Responses<v1::StreamingPullResponse>;
+    impl QueueService for Queue;
     work(Streaming<v1::WorkRequest>, client_id) -> Responses<v1::WorkResponse>;
     pull(v1::PullRequest, time_left) -> v1::PullResponse;
     acknowledge(v1::AcknowledgeRequest) -> v1::AcknowledgeResponse;
@@ -111,9 +108,7 @@ async fn release_locks(call: &Call, request: v1::ReleaseLocksRequest) -> Answer<
     let v1::ReleaseLocksRequest { topic, group, partition, offsets, .. } = request;
     let release = Operation::ReleaseLocks(parse_offsets(partition, offsets)?);
 
-    let mut response = v1::ReleaseLocksResponse::default();
-    response.record_count = change(call, &topic, &group, partition, release).await?;
-    Ok(response)
+    Ok(v1::ReleaseLocksResponse { record_count: change(call, &topic, &group, partition, release).await? })
 }
 
 async fn purge(call: &Call, request: v1::PurgeRequest) -> Answer<v1::PurgeResponse> {

@@ -6,7 +6,7 @@ use super::record;
 use super::response_stream::{Responses, client_gone, stream_with_permits, until_stopped};
 use crate::call::Call;
 use crate::status::{Answer, counted};
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use mq_broker::api::{Error, invalid};
 use mq_broker::reader::CutsSeen;
 use mq_broker::search::{Match, Query, Remaining, Search, TURN_BYTES_MAX};
@@ -20,56 +20,59 @@ use tokio::sync::mpsc;
 pub(crate) struct Searches;
 
 service! {
-    impl SearchService for Searches, SearchStream of v1::SearchResponse;
+    impl SearchService for Searches;
     search(v1::SearchRequest, resume_token) -> Responses<v1::SearchResponse>;
 }
 
 /// The HTTP API decodes a response again, which makes one more copy.
 const SEARCH_COPIES: usize = COPIES + 1;
 
-/// The header that says which truncations a search's ranges account for. The released messages can gain no field for that.
+/// The header with the same value as the field `resume_token`: which truncations a search's ranges account for.
 pub const RESUME_TOKEN: &str = "mq-resume-token";
 
-fn resume_token(headers: &HeaderMap) -> Option<HeaderValue> {
-    headers.get(RESUME_TOKEN).cloned()
+fn resume_token(headers: &HeaderMap) -> Option<String> {
+    headers.get(RESUME_TOKEN).map(|token| token.to_str().unwrap_or_default().to_owned())
 }
 
-fn parse_token(call: &Call, token: &HeaderValue) -> Result<CutsSeen, Error> {
-    CutsSeen::from_token(&call.broker, token.to_str().unwrap_or_default())
-        .ok_or_else(|| invalid(RESUME_TOKEN, "expected the header of an earlier search, unchanged"))
+fn parse_token(call: &Call, token: &str) -> Result<CutsSeen, Error> {
+    CutsSeen::from_token(&call.broker, token)
+        .ok_or_else(|| invalid("resume_token", "expected the token of an earlier search, unchanged"))
 }
 
 /// Starts a search. An invalid request fails here, before the stream begins.
 async fn search(
     call: &Call,
     request: v1::SearchRequest,
-    token: Option<HeaderValue>,
+    header_token: Option<String>,
 ) -> Answer<tonic::Response<Responses<v1::SearchResponse>>> {
     let call = call.clone().with_isolation(request.isolation_level)?;
     call.check_count(request.partitions.len().max(request.resume.len()).max(1))?;
+    let token =
+        if request.resume_token.is_empty() { header_token } else { Some(request.resume_token.clone()) };
     let cuts_seen = token.map(|token| parse_token(&call, &token)).transpose()?;
     let search = Search::open(&call.broker, query(request, cuts_seen)?).await.map_err(counted)?;
     let token = search.cuts_seen().to_token(&call.broker);
-    let token =
+    let header =
         token.parse().or(Err(Error::Internal { what: "the cluster's id is not valid in a header" }))?;
 
     let mut response = tonic::Response::new(stream_with_permits(&call, |responses| {
-        until_stopped(call.clone(), run(call.clone(), search, responses))
+        until_stopped(call.clone(), run(call.clone(), search, token, responses))
     }));
-    response.metadata_mut().insert(RESUME_TOKEN, token);
+    response.metadata_mut().insert(RESUME_TOKEN, header);
     Ok(response)
 }
 
 async fn run(
     call: Call,
     mut search: Search,
+    resume_token: String,
     responses: mpsc::Sender<(v1::SearchResponse, ResponsePermit)>,
 ) -> Answer<()> {
     let mut followed = FollowedPartitions::default();
     call.budget.follow(search.remaining().len(), &mut followed)?;
     let (mut matches, mut permit) = (Vec::new(), call.budget.acquire(TURN_BYTES_MAX).await);
     loop {
-        let response = response(&search, matches);
+        let response = response(&search, matches, resume_token.clone());
         // While the client does not receive, the permit stands for the matches that wait in the search too.
         permit.shrink(
             SEARCH_COPIES * response.encoded_len() + size_of_val(&*response.matches) + search.held_bytes(),
@@ -114,7 +117,7 @@ fn query(request: v1::SearchRequest, cuts_seen: Option<CutsSeen>) -> Result<Quer
     })
 }
 
-fn response(search: &Search, matches: Vec<Match>) -> v1::SearchResponse {
+fn response(search: &Search, matches: Vec<Match>, resume_token: String) -> v1::SearchResponse {
     let matches = matches.into_iter().map(|found| v1::SearchMatch {
         partition: found.partition.cast_signed(),
         record: Some(record::message(found.record)),
@@ -135,5 +138,6 @@ fn response(search: &Search, matches: Vec<Match>) -> v1::SearchResponse {
         scanned_records: signed(progress.scanned_records),
         scanned_bytes: signed(progress.scanned_bytes),
         skipped_offsets: signed(progress.skipped_offsets),
+        resume_token,
     }
 }

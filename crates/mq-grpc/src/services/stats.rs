@@ -4,7 +4,7 @@ mod page;
 mod queues;
 
 use self::page::{Figure, Page, figures};
-use self::queues::{list_queue_stats, list_queue_traffic};
+use self::queues::list_queue_stats;
 use super::admin::count_up_to;
 use super::cluster::optional_broker_id;
 use super::convert::{from_ms, topic_name};
@@ -48,7 +48,6 @@ service! {
     list_topic_stats(v1::ListTopicStatsRequest) -> v1::ListTopicStatsResponse;
     list_group_stats(v1::ListGroupStatsRequest) -> v1::ListGroupStatsResponse;
     list_queue_stats(v1::ListQueueStatsRequest) -> v1::ListQueueStatsResponse;
-    list_queue_traffic(v1::ListQueueStatsRequest) -> v1::ListQueueTrafficResponse;
     read_history(v1::ReadHistoryRequest) -> v1::ReadHistoryResponse;
 }
 

@@ -70,6 +70,18 @@ impl<S> Calls<S> {
     }
 }
 
+/// Refuses a call that the previous release had, and names its replacement. Other unknown calls get no message.
+fn check_not_removed(path: &str) -> Result<(), Error> {
+    let (name, replacement) = match path {
+        "/mq.v1.QueueService/StreamingPull" => ("StreamingPull", "Work"),
+        "/mq.v1.GroupService/GroupHeartbeat" => ("GroupHeartbeat", "Receive or Consume"),
+        "/mq.v1.BackupService/SalvageBackup" => ("SalvageBackup", "RestoreBackup with skip_damaged"),
+        "/mq.v1.StatsService/ListQueueTraffic" => ("ListQueueTraffic", "ListQueueStats"),
+        _ => return Ok(()),
+    };
+    Err(Error::Unimplemented { what: format!("{name} (upgrade the client to 0.16, or call {replacement})") })
+}
+
 impl<S> Service<Request<Body>> for Calls<S>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
@@ -96,7 +108,9 @@ where
         if request.headers().contains_key(NO_FORWARD) {
             broker = broker.without_forwarding();
         }
-        let opened = self.check_slot(&connection, &request).and_then(|()| self.pool.open_call(&connection));
+        let opened = check_not_removed(request.uri().path())
+            .and_then(|()| self.check_slot(&connection, &request))
+            .and_then(|()| self.pool.open_call(&connection));
         let opened = opened.and_then(|permit| Ok((permit, Flags::parse(request.headers())?)));
         let (permit, flags) = match opened.map_err(|error| rejection_status(&broker, &error)) {
             Ok(opened) => opened,

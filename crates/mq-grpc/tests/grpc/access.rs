@@ -10,7 +10,9 @@ use mq_broker::access::{Change, Quota, SetQuota};
 use mq_broker::auth::{Credentials, Meter};
 use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
+use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::consume_response::Event;
+use mq_testkit::{eventually, require};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -35,7 +37,7 @@ fn subscribe(topics: &[&str], topic_pattern: &str) -> v1::ConsumeRequest {
         topic_pattern: topic_pattern.into(),
         ..Default::default()
     };
-    v1::ConsumeRequest { action: Some(v1::consume_request::Action::Subscribe(subscribe)) }
+    v1::ConsumeRequest { action: Some(Action::Subscribe(subscribe)) }
 }
 
 fn fetch_start(topic: &str) -> v1::FetchStreamRequest {
@@ -382,27 +384,29 @@ async fn no_user_can_act_as_the_member_of_another() {
     running.enforce().await;
     running.create_user("ada", &["reader"]).await;
     running.create_user("eve", &["reader"]).await;
-    let beat = async |user, member: &str, leave| {
-        let request = v1::GroupHeartbeatRequest {
-            group: "g".into(),
+    let join = async |user, member: &str, leave: Option<v1::Leave>| {
+        let subscribe = v1::Subscribe {
             member_id: member.into(),
             instance_id: "i".into(),
-            subscription: Some(v1::Subscription { topics: vec!["t".into()], ..Default::default() }),
-            leave,
-            ..Default::default()
+            ..crate::consume::subscribe()
         };
-        running
-            .ask::<v1::GroupHeartbeatResponse>(user, "GroupService/GroupHeartbeat", request)
-            .await
-            .map(drop)
+        let actions = [Some(Action::Subscribe(subscribe)), leave.map(Action::Leave)].into_iter().flatten();
+        let requests = stream::iter(actions.map(|action| v1::ConsumeRequest { action: Some(action) }));
+        let opened = running.open(user, "GroupService/Consume", requests.chain(stream::pending())).await;
+        let mut responses: Streaming<v1::ConsumeResponse> = opened.expect("it is allowed");
+        next(&mut responses).await?;
+
+        // The stream ends when the member has left.
+        while leave.is_some() && next(&mut responses).await.is_ok() {}
+        Ok::<(), String>(())
     };
     let away = Some(v1::Leave { coming_back: true });
-    assert_eq!(beat("ada", "m", None).await, Ok(()));
-    assert_eq!(beat("eve", "m", None).await.unwrap_err(), "FENCED_EPOCH");
-    assert_eq!(beat("eve", "m", away).await.unwrap_err(), "FENCED_EPOCH");
-    assert_eq!(beat("ada", "m", away).await, Ok(()));
-    assert_eq!(beat("eve", "n", None).await.unwrap_err(), "INSTANCE_IN_USE");
-    assert_eq!(beat("ada", "n", None).await, Ok(()));
+    assert_eq!(join("ada", "m", None).await, Ok(()));
+    assert_eq!(join("eve", "m", None).await.unwrap_err(), "FENCED_EPOCH");
+    assert_eq!(join("eve", "m", away).await.unwrap_err(), "FENCED_EPOCH");
+    assert_eq!(join("ada", "m", away).await, Ok(()));
+    assert_eq!(join("eve", "n", None).await.unwrap_err(), "INSTANCE_IN_USE");
+    assert_eq!(join("ada", "n", None).await, Ok(()));
     running.stop().await;
 }
 
@@ -412,7 +416,7 @@ async fn commits_on_a_stream_count_as_requests() {
     with_user(&running, &["read topic:t", "read group:g"]).await;
     let quota = Some(Quota { requests_per_second: 8, ..Quota::default() });
     running.change_access(Change::SetQuota(SetQuota { user: "u".to_owned(), quota })).await;
-    let commit = v1::ConsumeRequest { action: Some(v1::consume_request::Action::Commit(Default::default())) };
+    let commit = v1::ConsumeRequest { action: Some(Action::Commit(Default::default())) };
     let requests = stream::iter([subscribe(&["t"], "")].into_iter().chain(vec![commit; 16]));
     let (began, mut answered) = (Instant::now(), 0);
     let opened = running.open("u", "GroupService/Consume", requests.chain(stream::pending())).await;
@@ -427,25 +431,6 @@ async fn commits_on_a_stream_count_as_requests() {
 }
 
 #[tokio::test]
-async fn a_member_without_a_stream_loses_its_place_with_its_rule() {
-    let running = start().await;
-    with_user(&running, &["read topic:t", "read group:g"]).await;
-    let beat = async |member_epoch, subscription| {
-        let (group, member_id) = ("g".into(), "m".into());
-        let request =
-            v1::GroupHeartbeatRequest { group, member_id, member_epoch, subscription, ..Default::default() };
-        let response = running.ask::<v1::GroupHeartbeatResponse>("u", "GroupService/GroupHeartbeat", request);
-        response.await.map(|response| response.member_epoch)
-    };
-    let subscription = v1::Subscription { topics: vec!["t".into()], ..Default::default() };
-    let epoch = beat(0, Some(subscription)).await.expect("it is allowed");
-    running.disallow("u", &["read topic:t"]).await;
-    assert_eq!(beat(epoch, None).await.unwrap_err(), "FORBIDDEN");
-    assert_eq!(beat(epoch, None).await.unwrap_err(), "UNKNOWN_MEMBER");
-    running.stop().await;
-}
-
-#[tokio::test]
 async fn a_member_whose_rule_is_removed_leaves_its_group_even_if_it_never_waits_for_a_response() {
     let running = start().await;
     with_user(&running, &["read topic:t", "read group:g"]).await;
@@ -456,27 +441,15 @@ async fn a_member_whose_rule_is_removed_leaves_its_group_even_if_it_never_waits_
         session_timeout_ms,
         ..Default::default()
     };
-    let action = Some(v1::consume_request::Action::Subscribe(on_stream));
+    let action = Some(Action::Subscribe(on_stream));
     let mut stream: Streaming<v1::ConsumeResponse> =
         open(&running, "GroupService/Consume", v1::ConsumeRequest { action }).await;
     next(&mut stream).await.expect("it joins");
-    let member = v1::GroupHeartbeatRequest { group: "g".into(), member_id: "m".into(), ..Default::default() };
-    let beat =
-        |request| running.ask::<v1::GroupHeartbeatResponse>("u", "GroupService/GroupHeartbeat", request);
-    let subscription = Some(v1::Subscription { topics: vec!["t".into()], ..Default::default() });
-    let joined = beat(v1::GroupHeartbeatRequest { subscription, session_timeout_ms, ..member.clone() }).await;
-    let member_epoch = joined.expect("it joins").member_epoch;
 
     running.disallow("u", &["read topic:t"]).await;
-    let held = v1::GroupHeartbeatRequest { member_epoch, max_wait_ms: 5_000, ..member };
     let is_empty =
         async || running.local().groups().describe("g").await.expect("it exists").group.members.is_empty();
-    within(async {
-        while !is_empty().await {
-            let _ = tokio::time::timeout(Duration::from_millis(50), beat(held.clone())).await;
-        }
-    })
-    .await;
+    eventually(async || require(is_empty().await, "the member is still in its group")).await;
     drop(stream);
     running.stop().await;
 }

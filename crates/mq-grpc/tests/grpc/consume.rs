@@ -24,13 +24,13 @@ macro_rules! next {
     };
 }
 
-struct Member {
+pub(crate) struct Member {
     actions: mpsc::Sender<v1::ConsumeRequest>,
     responses: tonic::Streaming<v1::ConsumeResponse>,
 }
 
 /// To the topic "t" in the group "g". No member times out during a test.
-fn subscribe() -> Subscribe {
+pub(crate) fn subscribe() -> Subscribe {
     Subscribe {
         group: "g".into(),
         topics: vec!["t".into()],
@@ -39,7 +39,7 @@ fn subscribe() -> Subscribe {
     }
 }
 
-async fn join(running: &Connected, subscribe: Subscribe) -> Member {
+pub(crate) async fn join(running: &Connected, subscribe: Subscribe) -> Member {
     join_on(running.channel(), subscribe).await
 }
 

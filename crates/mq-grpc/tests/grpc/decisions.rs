@@ -77,12 +77,13 @@ async fn no_worker_puts_its_filter_on_the_backlog_of_other_workers() {
     let refused = pull_with_filter(&running, filter).await.unwrap_err();
     assert!(refused.message().contains("mqctl queue alter t g"), "{refused:?}");
 
-    let mut start = v1::WorkStart::default();
-    start.group = "g".into();
-    start.topics = vec!["t".into()];
-    start.filter = Some(filter.into());
-    let mut request = v1::WorkRequest::default();
-    request.action = Some(v1::work_request::Action::Start(start));
+    let start = v1::WorkStart {
+        group: "g".into(),
+        topics: vec!["t".into()],
+        filter: Some(filter.into()),
+        ..Default::default()
+    };
+    let request = v1::WorkRequest { action: Some(v1::work_request::Action::Start(start)) };
     let working = async {
         let mut responses = running.queues().work(futures::stream::iter([request])).await?.into_inner();
         responses.message().await

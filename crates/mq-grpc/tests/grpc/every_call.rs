@@ -52,6 +52,22 @@ async fn an_unknown_call_is_refused_with_a_reason_of_the_broker() {
 }
 
 #[tokio::test]
+async fn a_removed_call_is_refused_with_its_replacement() {
+    let running = start().await;
+    for (removed, replacement) in [
+        ("QueueService/StreamingPull", "Work"),
+        ("GroupService/GroupHeartbeat", "Receive"),
+        ("BackupService/SalvageBackup", "skip_damaged"),
+        ("StatsService/ListQueueTraffic", "ListQueueStats"),
+    ] {
+        let refused = call(running.channel(), format!("/mq.v1.{removed}"), ()).await.expect_err(removed);
+        assert_eq!((refused.code(), reason(&refused)), (Code::Unimplemented, "UNIMPLEMENTED"));
+        assert!(refused.message().contains(replacement), "{refused}");
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn every_service_and_the_whole_report_their_health() {
     let running = start().await;
     let mut health = HealthClient::new(running.channel());

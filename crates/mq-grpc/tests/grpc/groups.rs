@@ -1,12 +1,13 @@
 //! The unary calls of groups, on one broker and on three.
 
+use crate::consume::{join, subscribe};
 use crate::running::{
     Connected, at_anchor, at_offset, at_time, partition_of, reason, start, start_three, start_with, within,
 };
-use futures::future::{select, select_all};
+use futures::future::select_all;
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
-use mq_testkit::eventually;
+use mq_testkit::{eventually, require};
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -55,29 +56,15 @@ async fn explain(running: &Connected) -> Vec<String> {
     findings.iter().map(|finding| format!("{} {}", finding.code, finding.subject)).collect()
 }
 
-fn member(id: &str) -> v1::GroupHeartbeatRequest {
-    v1::GroupHeartbeatRequest {
-        group: "g".into(),
-        member_id: id.into(),
-        subscription: Some(v1::Subscription { topics: vec!["t".into()], ..Default::default() }),
-        session_timeout_ms: 600_000,
-        max_wait_ms: 1_000,
-        ..Default::default()
-    }
-}
-
-/// Sends heartbeats until the member is told to read this many partitions.
-async fn await_share(running: &Connected, member: &mut v1::GroupHeartbeatRequest, count: usize) {
-    within(async {
-        while member.owned.as_ref().is_none_or(|owned| owned.partitions.len() != count) {
-            let response = retried(async || groups(running).group_heartbeat(member.clone()).await)
-                .await
-                .expect("a member");
-            member.member_epoch = response.member_epoch;
-            member.owned = response.assignment.or(member.owned.take());
-        }
+/// Waits until the members of "g", in the order of their ids, have been assigned so many partitions.
+async fn await_assignments(running: &Connected, counts: &[usize]) -> Vec<v1::GroupMember> {
+    eventually(async || {
+        let mut members = describe(running).await.map_err(|status| status.to_string())?.members;
+        members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
+        let assigned = members.iter().map(|it| it.assignment.as_ref().map_or(0, |it| it.partitions.len()));
+        require(assigned.eq(counts.iter().copied()), "the group is rebalancing").map(|()| members)
     })
-    .await;
+    .await
 }
 
 #[tokio::test]
@@ -166,26 +153,17 @@ async fn every_broker_serves_a_group_and_says_what_is_unknown_when_others_stop()
     retried(async || seek(1).await).await.unwrap();
     assert_eq!(committed(&brokers[2]).await, [0, 0, 1]);
 
-    let (mut first, mut second) = (member("a"), member("b"));
-    await_share(&brokers[0], &mut first, 3).await;
+    let member = |id: &str| v1::Subscribe { member_id: id.into(), ..subscribe() };
+    let _first = join(&brokers[0], member("a")).await;
+    let member_epoch = await_assignments(&brokers[0], &[3]).await[0].member_epoch;
     assert_eq!(reason(&seek(1).await.unwrap_err()), "GROUP_NOT_EMPTY");
     for (partition, broker) in (0..).zip(&brokers) {
-        let request = v1::CommitOffsetsRequest {
-            member_id: "a".into(),
-            member_epoch: first.member_epoch,
-            ..commit_of("g", partition, 1)
-        };
+        let request =
+            v1::CommitOffsetsRequest { member_id: "a".into(), member_epoch, ..commit_of("g", partition, 1) };
         commit(broker, request).await.unwrap();
     }
-    second.member_epoch = retried(async || groups(&brokers[1]).group_heartbeat(second.clone()).await)
-        .await
-        .unwrap()
-        .member_epoch;
-    await_share(&brokers[2], &mut first, 2).await;
-    retried(async || groups(&brokers[0]).group_heartbeat(first.clone()).await)
-        .await
-        .expect("it releases one");
-    await_share(&brokers[1], &mut second, 1).await;
+    let _second = join(&brokers[1], member("b")).await;
+    await_assignments(&brokers[2], &[2, 1]).await;
 
     let before = describe(&brokers[0]).await.unwrap();
     brokers.remove(before.coordinator_id as usize - 1).stop().await;
@@ -204,38 +182,6 @@ async fn every_broker_serves_a_group_and_says_what_is_unknown_when_others_stop()
     brokers.remove(0).stop().await;
 }
 
-/// The outcome of a heartbeat that the coordinator holds when the front end or the broker stops.
-async fn held_at_a_stop(of_front_end: bool) -> Result<(), Status> {
-    let (running, mut member) = (start().await, member("a"));
-    await_share(&running, &mut member, 0).await;
-    let beat = || {
-        let (mut client, member) = (groups(&running), member.clone());
-        tokio::spawn(async move { client.group_heartbeat(member).await.map(drop) })
-    };
-    // The later of two heartbeats ends the earlier one, and is held in its place.
-    let (_, held) = within(select(beat(), beat())).await.factor_first();
-    if of_front_end {
-        running.stop().await;
-    } else {
-        within(running.broker.stop(crate::running::LONG)).await.expect("the broker stops");
-    }
-    within(held).await.expect("no panic")
-}
-
-#[tokio::test]
-async fn a_held_heartbeat_ends_at_a_stop_with_an_error_that_says_to_retry() {
-    for of_front_end in [true, false] {
-        let mut outcome = Ok(());
-        // On a slow machine the hold may be over before the stop.
-        for _ in 0..10 {
-            if outcome.is_ok() {
-                outcome = held_at_a_stop(of_front_end).await;
-            }
-        }
-        assert_eq!(reason(&outcome.unwrap_err()), "NO_LEADER");
-    }
-}
-
 /// Makes a call, and does not receive its response.
 async fn unread(
     channel: &Channel,
@@ -250,21 +196,20 @@ async fn unread(
 }
 
 #[tokio::test]
-async fn large_requests_and_responses_take_memory_and_small_heartbeats_wait_for_none() {
+async fn large_requests_and_responses_take_memory_and_small_commits_wait_for_none() {
     // A list needs all of this budget, so it waits while any response is charged.
     let limits =
         mq_port::Limits { request_bytes_max: 256 << 10, responses_bytes_max: 0, ..Default::default() };
     let (running, topic) = (start_with(limits).await, "t".repeat(240));
     running.create(&topic, 40).await;
-    let subscription = Some(v1::Subscription { topics: vec![topic], ..Default::default() });
-    let join = v1::GroupHeartbeatRequest { subscription, max_wait_ms: 0, ..member("a") };
-    let mut joined = join.clone();
-    await_share(&running, &mut joined, 40).await;
-    let partitions = joined.owned.take().unwrap().partitions.into_iter();
-    let partitions = partitions
-        .map(|named| v1::PartitionOffsetSpec { topic_partition: Some(named), spec: Some(at_offset(0)) });
-    let seek =
-        v1::SeekGroupRequest { group: "h".into(), partitions: partitions.collect(), validate_only: false };
+    running.create("t", 1).await;
+    let seek = |group: &str| {
+        let partitions = (0..40).map(|number| v1::PartitionOffsetSpec {
+            topic_partition: Some(partition_of(&topic, number)),
+            spec: Some(at_offset(0)),
+        });
+        v1::SeekGroupRequest { group: group.into(), partitions: partitions.collect(), validate_only: false }
+    };
     let endpoint = Endpoint::from_shared(running.url.clone()).unwrap().initial_stream_window_size(1_024);
     let channel = endpoint.connect().await.unwrap();
     let client = || GroupServiceClient::new(channel.clone());
@@ -274,14 +219,14 @@ async fn large_requests_and_responses_take_memory_and_small_heartbeats_wait_for_
             .await
     };
 
-    let response = unread(&channel, "SeekGroup", seek).await;
+    let response = unread(&channel, "SeekGroup", seek("g")).await;
     assert!(tokio::time::timeout(Duration::from_millis(300), list(0)).await.is_err());
     drop(response);
     within(list(0)).await.unwrap();
 
-    let _response = unread(&channel, "GroupHeartbeat", join).await;
+    let _response = unread(&channel, "SeekGroup", seek("h")).await;
     let (first, _, _waiting) = within(select_all((0..160).map(|_| Box::pin(list(300 << 10))))).await;
     let refusal = first.unwrap_err();
     assert!(refusal.message().contains("134217728 bytes of requests of groups"), "{refusal}");
-    within(client().group_heartbeat(joined)).await.unwrap();
+    within(client().commit_offsets(commit_of("g", 0, 0))).await.unwrap();
 }

@@ -14,33 +14,35 @@ use tonic::{Code, Status};
 
 /// Each record has its value as its key.
 pub(crate) fn once(key: &str, topic: &str, values: &[&str]) -> v1::ProduceOnceRequest {
-    let mut request = v1::ProduceOnceRequest::default();
-    request.idempotency_key = key.into();
-    request.topic = topic.into();
-    request.records = values.iter().map(|value| record(Some(value), value)).collect();
-    request
+    v1::ProduceOnceRequest {
+        idempotency_key: key.into(),
+        topic: topic.into(),
+        records: values.iter().map(|value| record(Some(value), value)).collect(),
+        ..Default::default()
+    }
 }
 
 /// A write for each topic and value.
 pub(crate) fn atomic(key: &str, writes: &[(&str, &str)]) -> v1::ProduceAtomicRequest {
-    let write = |(topic, value): &(&str, &str)| {
-        let mut write = v1::TopicRecords::default();
-        write.topic = (*topic).into();
-        write.records = vec![record(None, value)];
-        write
+    let write = |(topic, value): &(&str, &str)| v1::TopicRecords {
+        topic: (*topic).into(),
+        records: vec![record(None, value)],
+        ..Default::default()
     };
-    let mut request = v1::ProduceAtomicRequest::default();
-    request.idempotency_key = key.into();
-    request.writes = writes.iter().map(write).collect();
-    request
+    v1::ProduceAtomicRequest {
+        idempotency_key: key.into(),
+        writes: writes.iter().map(write).collect(),
+        ..Default::default()
+    }
 }
 
 /// The next offset of the group "g" in partition 0 of "t".
 pub(crate) fn offset_of_g(next_offset: i64) -> v1::GroupOffsets {
-    let mut commit = v1::GroupOffsets::default();
-    commit.group = "g".into();
-    commit.offsets = vec![v1::NextOffset { topic_partition: Some(partition_of("t", 0)), next_offset }];
-    commit
+    v1::GroupOffsets {
+        group: "g".into(),
+        offsets: vec![v1::NextOffset { topic_partition: Some(partition_of("t", 0)), next_offset }],
+        ..Default::default()
+    }
 }
 
 impl Connected {

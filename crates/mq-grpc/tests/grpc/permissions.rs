@@ -90,7 +90,6 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
     let start =
         v1::fetch_stream_request::Action::Start(v1::FetchStart { partitions: all(), ..Default::default() });
     let subscribe = v1::Subscribe { group: "g".into(), topics: topics(), ..Default::default() };
-    let wanted = v1::Subscription { topics: topics(), ..Default::default() };
     let offset = v1::CommittedOffset { topic_partition: t(), ..Default::default() };
     Some(match method {
         "CreateTopic" => request!(CreateTopicRequest { topic: "t" }),
@@ -120,13 +119,8 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
         "ListOffsets" => request!(ListOffsetsRequest { partitions: first() }),
         "Consume" => request!(ConsumeRequest { action: v1::consume_request::Action::Subscribe(subscribe) }),
         "Receive" => {
-            let mut start = v1::ReceiveStart::default();
-            start.group = "g".into();
-            start.topics = topics();
+            let start = v1::ReceiveStart { group: "g".into(), topics: topics(), ..Default::default() };
             request!(ReceiveRequest { action: v1::receive_request::Action::Start(start) })
-        }
-        "GroupHeartbeat" => {
-            request!(GroupHeartbeatRequest { group: "g", member_id: "m", subscription: wanted })
         }
         "CommitOffsets" => request!(CommitOffsetsRequest { group: "g", offsets: vec![offset] }),
         "SeekGroup" => request!(SeekGroupRequest { group: "g", partitions: first() }),
@@ -148,7 +142,7 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
 
 fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
     let topics = || vec!["t".to_owned()];
-    let start = v1::StreamingPullStart { group: "g".into(), topics: topics(), ..Default::default() };
+    let start = v1::WorkStart { group: "g".into(), topics: topics(), ..Default::default() };
     let renew = v1::Ack {
         lock_tokens: vec![lock_token.clone()],
         action: v1::AckAction::Renew.into(),
@@ -157,9 +151,7 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
     Some(match method {
         "Pull" => request!(PullRequest { group: "g", topics: topics(), max_wait_ms: 0 }),
         "Acknowledge" => request!(AcknowledgeRequest { group: "g", acks: vec![renew] }),
-        "StreamingPull" | "Work" => {
-            request!(StreamingPullRequest { action: v1::streaming_pull_request::Action::Start(start) })
-        }
+        "Work" => request!(WorkRequest { action: v1::work_request::Action::Start(start) }),
         "Cancel" => request!(CancelRequest { topic: "t", group: "g", offsets: vec![9] }),
         "Peek" | "Redrive" | "ReleaseLocks" | "Purge" | "DescribeQueue" | "ExplainQueue"
         | "ConfigureQueue" | "DeleteQueue" => {

@@ -1,12 +1,12 @@
-//! StreamingPull: room for records, acks, the ways in which a stream ends, and brokers that do not lead.
+//! Work without a session: room for records, acks, the ways in which a stream ends, and brokers that do not lead.
 
 use crate::forward::{create, move_leader};
 use crate::queues::{ack, configure, shown};
 use crate::running::{Connected, connect, start, start_three, with_flags, within};
 use crate::users::next;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
-use mq_proto::v1::streaming_pull_request::Action;
-use mq_proto::v1::streaming_pull_response::Event;
+use mq_proto::v1::work_request::Action;
+use mq_proto::v1::work_response::Event;
 use mq_proto::v1::{self, AckAction};
 use mq_testkit::{eventually, require};
 use std::time::Duration;
@@ -21,48 +21,34 @@ const LOCK_MS: i32 = 3_600_000;
 
 /// A worker of the group `g` on the topic `t`.
 struct Worker {
-    requests: mpsc::Sender<v1::StreamingPullRequest>,
-    responses: Streaming<v1::StreamingPullResponse>,
+    requests: mpsc::Sender<v1::WorkRequest>,
+    responses: Streaming<v1::WorkResponse>,
 }
 
 impl Worker {
     async fn start(channel: Channel, max_outstanding_records: i32) -> Worker {
-        Worker::start_with(channel, max_outstanding_records, None).await
+        Worker::start_with(channel, max_outstanding_records, max_outstanding_records).await
     }
 
-    async fn start_with(channel: Channel, max_outstanding_records: i32, first_limit: Option<i32>) -> Worker {
-        Worker::open(channel, max_outstanding_records, first_limit, &[]).await
-    }
-
-    async fn open(
-        channel: Channel,
-        max_outstanding_records: i32,
-        first_limit: Option<i32>,
-        headers: &[&'static str],
-    ) -> Worker {
+    async fn start_with(channel: Channel, max_outstanding_records: i32, concurrency: i32) -> Worker {
         let (requests, queue) = mpsc::channel(16);
-        let request = with_flags(ReceiverStream::new(queue), headers);
-        let responses = QueueServiceClient::new(channel).streaming_pull(request).await;
+        let responses = QueueServiceClient::new(channel).work(ReceiverStream::new(queue)).await;
         let mut worker = Worker { requests, responses: responses.expect("it is served").into_inner() };
-        let (group, topics) = ("g".into(), vec!["t".into()]);
-        let start = v1::StreamingPullStart {
-            group,
-            topics,
+        let start = v1::WorkStart {
+            group: "g".into(),
+            topics: vec!["t".into()],
             max_outstanding_records,
-            lock_ms: LOCK_MS,
-            first_limit,
+            hold_ms: LOCK_MS,
+            concurrency: Some(concurrency),
             ..Default::default()
         };
         worker.send(Action::Start(start)).await;
-        assert_eq!(
-            worker.next().await,
-            Ok(Event::Started(v1::StreamingPullStarted { takes_limits: true, takes_filters: true }))
-        );
+        assert!(matches!(worker.next().await, Ok(Event::Started(_))));
         worker
     }
 
     async fn send(&self, action: Action) {
-        let request = v1::StreamingPullRequest { action: Some(action) };
+        let request = v1::WorkRequest { action: Some(action) };
         within(self.requests.send(request)).await.expect("the call is open");
     }
 
@@ -159,7 +145,7 @@ async fn the_successor_of_a_single_worker_that_stops_in_order_gets_the_returned_
 
 #[tokio::test]
 async fn a_limit_pauses_a_stream_and_raises_it_no_higher_than_its_start() {
-    let limit = |max_outstanding_records| Action::Limit(v1::StreamingPullLimit { max_outstanding_records });
+    let limit = |concurrency| Action::Limit(v1::WorkLimit { concurrency });
     let running = start().await;
     running.create("t", 1).await;
     running.append("t", 0, &["a", "b", "c", "d", "e"]).await;
@@ -254,11 +240,11 @@ async fn any_broker_serves_workers_and_their_locks_outlast_the_leader() {
     let mut holder = Worker::start(here.channel(), 2).await;
     let held = holder.receive(2, 0).await;
     // Paused, because a new leader waits only half a second for the holder, whose broker may be slower than that.
-    let mut idle = Worker::start_with(there.channel(), 10, Some(0)).await;
+    let mut idle = Worker::start_with(there.channel(), 10, 0).await;
 
     move_leader(here, &partition, (leader + 2) % 3).await;
     wait_for(there, |queue| queue.consumers.len() == 2 && queue.locked_count == 2).await;
-    idle.send(Action::Limit(v1::StreamingPullLimit { max_outstanding_records: 10 })).await;
+    idle.send(Action::Limit(v1::WorkLimit { concurrency: 10 })).await;
     here.append("t", 0, &["d"]).await;
     let later = idle.receive(1, 0).await;
     assert_eq!(shown(&later), [(3, 1, false)], "the records before it are still held");
@@ -273,14 +259,11 @@ async fn any_broker_serves_workers_and_their_locks_outlast_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kept_locks_outlast_a_broker_that_stops_but_not_a_worker_that_leaves() {
-    const KEEP: &[&str] = &["mq-keep-locks"];
+async fn the_kept_locks_of_a_pull_outlast_a_broker_that_stops() {
     let brokers = start_three().await;
     let (_, leader) = create(&brokers, "t", 3).await;
     let (stopping, other) = (&brokers[leader], &brokers[(leader + 1) % 3]);
     other.append("t", 0, &["b", "c"]).await;
-    let mut worker = Worker::open(stopping.channel(), 1, None, KEEP).await;
-    let mut held = worker.receive(1, 0).await;
     let pull = v1::PullRequest {
         group: "g".into(),
         topics: vec!["t".into()],
@@ -289,26 +272,12 @@ async fn kept_locks_outlast_a_broker_that_stops_but_not_a_worker_that_leaves() {
         lock_ms: LOCK_MS,
         filter: None,
     };
-    held.extend(
-        stopping
-            .queues()
-            .pull(with_flags(pull, KEEP))
-            .await
-            .unwrap()
-            .into_inner()
-            .locked
-            .remove(0)
-            .deliveries,
-    );
+    let pulled = stopping.queues().pull(with_flags(pull, &["mq-keep-locks"])).await.unwrap();
+    let held = pulled.into_inner().locked.remove(0).deliveries;
 
     stopping.broker.stop(mq_testkit::LONG).await.unwrap();
-    assert_eq!(worker.next().await, Err("NO_LEADER".to_owned()));
-    let mut worker = Worker::open(other.channel(), 9, None, KEEP).await;
-    assert_eq!(shown(&worker.receive(1, 0).await)[0].0, 2);
-    worker.acknowledge(1, AckAction::Renew, &held).await;
-    worker.acknowledge(2, AckAction::Accept, &held).await;
-    assert_eq!(worker.receive(0, 2).await, []);
-
-    drop(worker);
-    assert_eq!(shown(&other.pull("t", 1).await)[0].0, 2);
+    let mut worker = Worker::start(other.channel(), 9).await;
+    assert_eq!(Vec::from_iter(shown(&worker.receive(2, 0).await).iter().map(|it| it.0)), [1, 2]);
+    assert_eq!(other.acknowledge(vec![ack(AckAction::Renew, &held)]).await, []);
+    assert_eq!(other.acknowledge(vec![ack(AckAction::Accept, &held)]).await, []);
 }

@@ -28,10 +28,12 @@ async fn join(running: &Connected, topic: &str) -> Member {
 }
 
 async fn join_on(channel: Channel, topic: &str, rebalance_timeout_ms: i32) -> Member {
-    let mut start = v1::ReceiveStart::default();
-    start.group = "g".into();
-    start.topics = vec![topic.into()];
-    start.rebalance_timeout_ms = rebalance_timeout_ms;
+    let start = v1::ReceiveStart {
+        group: "g".into(),
+        topics: vec![topic.into()],
+        rebalance_timeout_ms,
+        ..Default::default()
+    };
     open(channel, start, &[]).await
 }
 
@@ -40,9 +42,7 @@ async fn join_atomic(running: &Connected) -> Member {
 }
 
 async fn join_with(running: &Connected, set: &(dyn Fn(&mut v1::ReceiveStart) + Sync)) -> Member {
-    let mut start = v1::ReceiveStart::default();
-    start.group = "g".into();
-    start.topics = vec!["t".into()];
+    let mut start = v1::ReceiveStart { group: "g".into(), topics: vec!["t".into()], ..Default::default() };
     set(&mut start);
     open(running.channel(), start, &[]).await
 }
@@ -261,9 +261,7 @@ async fn processed_without_a_response_is_refused() {
 async fn a_stream_that_may_not_be_forwarded_ends_when_its_broker_stops_leading() {
     let brokers = start_three().await;
     let (partition, leader) = create(&brokers, "t", 3).await;
-    let mut start = v1::ReceiveStart::default();
-    start.group = "g".into();
-    start.topics = vec!["t".into()];
+    let start = v1::ReceiveStart { group: "g".into(), topics: vec!["t".into()], ..Default::default() };
 
     let mut member = open(brokers[leader].channel(), start, &["mq-no-forward"]).await;
     assert_eq!(member.values().await, ["a"]);

@@ -74,6 +74,8 @@ async fn the_parts_of_three_brokers_are_summed_and_without_one_the_sums_are_unkn
         )
     };
     until(async || figures().await == ([Some(6), Some(5), Some(6)], 0)).await;
+    let queues: v1::ListQueueStatsResponse = list(asked, "", "Queue", by("consumer_count")).await;
+    assert_eq!((queues.queues[0].consumer_count, queues.queues[0].delivered_per_second), (Some(0), Some(0)));
     until(async || history(asked, "", Metric::ReadyRecords, ("t", "g"), 0).await.contains(&6.0)).await;
     assert!(history(asked, "", Metric::ReadyRecords, ("", ""), 2).await.contains(&2.0));
     let written = history(asked, "", Metric::RecordsIn, ("t", ""), 3).await;

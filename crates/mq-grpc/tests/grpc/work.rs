@@ -1,4 +1,4 @@
-//! Work: what it adds to StreamingPull. The engine's tests have the timing of sessions.
+//! Work: sessions, hold times and the prefetch. The engine's tests have the timing of sessions.
 
 use crate::forward::create;
 use crate::queue_streams::wait_for;
@@ -20,10 +20,12 @@ struct Worker {
 
 impl Worker {
     async fn open(running: &Connected, change: impl FnOnce(&mut v1::WorkStart)) -> Result<Worker, String> {
-        let mut start = v1::WorkStart::default();
-        start.group = "g".into();
-        start.topics = vec!["t".into()];
-        start.session_id = "0123456789abcdef".into();
+        let mut start = v1::WorkStart {
+            group: "g".into(),
+            topics: vec!["t".into()],
+            session_id: "0123456789abcdef".into(),
+            ..Default::default()
+        };
         change(&mut start);
 
         let (requests, queue) = mpsc::channel(16);
@@ -35,8 +37,7 @@ impl Worker {
     }
 
     async fn send(&self, action: Action) {
-        let mut request = v1::WorkRequest::default();
-        request.action = Some(action);
+        let request = v1::WorkRequest { action: Some(action) };
         within(self.requests.send(request)).await.expect("the call is open");
     }
 
@@ -186,14 +187,11 @@ async fn a_silent_worker_loses_its_stream_and_an_operator_can_release_its_lock()
     let running = with_records(1).await;
     let mut worker = Worker::open(&running, |start| start.heartbeat_timeout_ms = 3_600_000).await.unwrap();
     worker.locked().await;
-    let mut heartbeat = v1::WorkHeartbeat::default();
-    heartbeat.timeout_ms = Some(100);
+    let heartbeat = v1::WorkHeartbeat { timeout_ms: Some(100) };
     worker.send(Action::Heartbeat(heartbeat)).await;
     assert_eq!(within(worker.responses.message()).await.unwrap_err().code(), tonic::Code::Unavailable);
 
-    let mut request = v1::ReleaseLocksRequest::default();
-    request.topic = "t".into();
-    request.group = "g".into();
+    let request = v1::ReleaseLocksRequest { topic: "t".into(), group: "g".into(), ..Default::default() };
     assert_eq!(running.queues().release_locks(request).await.unwrap().into_inner().record_count, 1);
     assert_eq!(shown(&running.pull("t", 1).await), [(0, 1, true)]);
     running.stop().await;

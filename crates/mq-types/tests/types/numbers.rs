@@ -42,7 +42,6 @@ fn error_reasons_are_those_of_the_proto() {
     let listed: Vec<(u16, &str)> = proto
         .lines()
         .filter_map(|line| line.trim().strip_prefix("ERROR_REASON_"))
-        .filter(|rest| !rest.contains("[deprecated = true]"))
         .map(|rest| {
             let (name, number) = rest.split_once(" = ").expect("a value is a name and a number");
             (number.split(';').next().expect("a number").parse().expect("a number"), name)

@@ -20,9 +20,10 @@ pub(super) async fn restore(session: &Session, args: Restore) -> anyhow::Result<
         topic: topic.unwrap_or_default(),
         new_name: new_name.unwrap_or_default(),
         validate_only: true,
+        skip_damaged,
     };
 
-    let planned = ask(session, request.clone(), skip_damaged).await?;
+    let planned = session.call(session.client.restore_backup(request.clone())).await?;
     let backup = planned.backup.unwrap_or_default();
     let user_count = planned.user_count;
     announce(session, &backup, user_count, dry_run);
@@ -37,7 +38,7 @@ pub(super) async fn restore(session: &Session, args: Restore) -> anyhow::Result<
             archive_id: backup.archive_id.clone(),
         });
         request.validate_only = false;
-        let restore_id = ask(session, request, skip_damaged).await?.restore_id;
+        let restore_id = session.call(session.client.restore_backup(request)).await?.restore_id;
         if complete {
             wait_for(session, &restore_id, is_full, user_count).await?;
         }
@@ -49,17 +50,6 @@ pub(super) async fn restore(session: &Session, args: Restore) -> anyhow::Result<
         }
     }
     session.output.print_json(&json::Restored { backup: backup.into(), user_count, dry_run, complete, gaps })
-}
-
-async fn ask(
-    session: &Session,
-    request: v1::RestoreBackupRequest,
-    skips_damage: bool,
-) -> anyhow::Result<v1::RestoreBackupResponse> {
-    if skips_damage {
-        return session.call(session.client.salvage_backup(request)).await;
-    }
-    session.call(session.client.restore_backup(request)).await
 }
 
 fn announce(session: &Session, backup: &v1::Backup, user_count: i32, dry_run: bool) {

@@ -51,8 +51,8 @@ async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientE
     let is_up = |id| {
         cluster.brokers.iter().any(|broker| broker.broker_id == id && broker.state() == v1::BrokerState::Up)
     };
-    // A damaged replica is never in sync, but counts for a majority. Older brokers set only `in_sync`.
-    let keeps_up = |voter: &&v1::Replica| voter.in_sync || voter.keeps_up;
+    // A damaged replica is never in sync, but counts for a majority.
+    let keeps_up = |voter: &&v1::Replica| voter.keeps_up;
     let (mut led, mut catching_up, mut dependent) = (0_u64, 0_u64, 0_u64);
     for partition in listed.iter().filter_map(|status| status.partition.as_ref()) {
         let voters = || partition.replicas.iter().filter(|replica| replica.voter);

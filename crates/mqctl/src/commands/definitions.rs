@@ -1,7 +1,6 @@
 //! `mqctl definitions`: imports and exports RabbitMQ's definitions.
 
 use anyhow::Context;
-use mq_client::ClientError;
 use mq_client::v1::{ExportDefinitionsRequest, ImportDefinitionsRequest, ImportDefinitionsResponse};
 
 use super::definitions_source;
@@ -26,15 +25,16 @@ async fn import(session: &Session, args: &Import) -> anyhow::Result<Exit> {
         file: definitions_source::read(session, args).await?.into(),
         virtual_host: args.vhost.clone().unwrap_or_default(),
         skip_unsupported: args.skip_unsupported,
+        allow_collisions: args.allow_collisions,
         first_step: 0,
         validate_only: true,
     };
-    let checked = session.call(send(session, args, request.clone())).await?;
+    let checked = session.call(session.client.import_definitions(request.clone())).await?;
     list_findings(session, &checked);
     let refusal = refusal(&checked, args.skip_unsupported);
     let imported = refusal.is_none() && !args.dry_run;
     if imported {
-        let done = apply(session, args, request, checked.step_count).await;
+        let done = apply(session, request, checked.step_count).await;
         done.context("the import is incomplete; run the same command again to resume")?;
     }
 
@@ -49,18 +49,6 @@ async fn import(session: &Session, args: &Import) -> anyhow::Result<Exit> {
     let ImportDefinitionsResponse { counts, problems, losses, notes, .. } = checked;
     session.output.print_json(&json::exchange::Import { imported, counts, problems, losses, notes })?;
     Ok(if refusal.is_some() { Exit::Error } else { Exit::Ok })
-}
-
-async fn send(
-    session: &Session,
-    args: &Import,
-    request: ImportDefinitionsRequest,
-) -> Result<ImportDefinitionsResponse, ClientError> {
-    if args.allow_collisions {
-        session.client.import_definitions_allowing_collisions(request).await
-    } else {
-        session.client.import_definitions(request).await
-    }
 }
 
 fn list_findings(session: &Session, checked: &ImportDefinitionsResponse) {
@@ -87,7 +75,6 @@ fn refusal(checked: &ImportDefinitionsResponse, skip_unsupported: bool) -> Optio
 
 async fn apply(
     session: &Session,
-    args: &Import,
     mut request: ImportDefinitionsRequest,
     step_count: i32,
 ) -> anyhow::Result<()> {
@@ -101,7 +88,7 @@ async fn apply(
             None => {}
         }
         // A call takes seconds by design, which is no reason to report a wait.
-        let answer = send(session, args, request.clone()).await?;
+        let answer = session.client.import_definitions(request.clone()).await?;
         if answer.step_count != step_count || refusal(&answer, request.skip_unsupported).is_some() {
             list_findings(session, &answer);
             anyhow::bail!("a concurrent change to the cluster conflicts with the definitions");

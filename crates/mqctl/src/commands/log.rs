@@ -13,7 +13,6 @@ use mq_log::{
 };
 use mq_types::EntryMeta;
 use mq_types::batch::TransactionPart;
-use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
 use crate::{
@@ -242,15 +241,6 @@ fn finding_json(dir: &Path, finding: &Finding) -> Value {
     })
 }
 
-/// The value of `standing`, the former name of `health` in the JSON. Two of its values have former names too.
-pub(super) fn standing(health: ReplicaHealth) -> String {
-    match health {
-        ReplicaHealth::Deleted => "Gone".to_owned(),
-        ReplicaHealth::Lost(LostReason::AcceptedElsewhere) => "Lost(OpenRefused)".to_owned(),
-        other => format!("{other:?}"),
-    }
-}
-
 fn item_json(dir: &Path, item: &Item) -> Value {
     match item {
         Item::Replica { quorum, replica, version, vote, accepted, health, start, membership } => json!({
@@ -262,7 +252,6 @@ fn item_json(dir: &Path, item: &Item) -> Value {
             "voted_for": vote.voted_for.map(|id| id.0),
             "opened": accepted,
             "health": format!("{health:?}"),
-            "standing": standing(*health),
             "prev_index": start.prev_index.0,
             "prev_term": start.prev_term.0,
             "base_offset": start.base_offset.0,

@@ -17,7 +17,7 @@ use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
 use super::{
-    log::{entry_count, metadata, standing},
+    log::{entry_count, metadata},
     log_names::{self, Names},
 };
 use crate::{
@@ -323,7 +323,6 @@ fn plan_json(dir: &Path, plan: &Plan, repaired: bool) -> Value {
             "quorum": replica.quorum.0,
             "replica": replica.replica.0,
             "health": format!("{:?}", replica.health),
-            "standing": standing(replica.health),
             "missing_files": replica.missing_files.iter().map(|file| dir.join(file)).collect::<Vec<_>>(),
             "cut": cut,
             "refused": refused,

@@ -38,10 +38,11 @@ fn describe(backup: &v1::StandbyBackup) -> String {
 
 async fn start(session: &Session, args: Start) -> anyhow::Result<()> {
     let dry_run = args.change.dry_run;
-    let mut request = v1::StartStandbyRequest::default();
-    request.archive_id = args.archive.unwrap_or_default();
-    request.replace = args.replace;
-    request.validate_only = true;
+    let mut request = v1::StartStandbyRequest {
+        archive_id: args.archive.unwrap_or_default(),
+        replace: args.replace,
+        validate_only: true,
+    };
     let planned = session.call(session.client.start_standby(request.clone())).await?;
     let (backup, replaced_topics) = (planned.backup.unwrap_or_default(), planned.replaced_topics);
 
@@ -134,12 +135,13 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
         confirm_despite_primary(session, status, &args)?;
     }
 
-    let mut request = v1::PromoteStandbyRequest::default();
-    request.fence = args.fence;
-    request.rehearsal = args.rehearsal;
-    request.min_backup_number = args.required_backup.unwrap_or(0);
-    request.accept_incomplete = args.accept_incomplete;
-    request.validate_only = dry_run;
+    let request = v1::PromoteStandbyRequest {
+        fence: args.fence,
+        rehearsal: args.rehearsal,
+        min_backup_number: args.required_backup.unwrap_or(0),
+        accept_incomplete: args.accept_incomplete,
+        validate_only: dry_run,
+    };
     let begun = session.call(session.client.promote_standby(request)).await?;
     if args.fence && !begun.fencing {
         bail!(
@@ -277,10 +279,11 @@ fn promotion(status: Option<v1::DescribeStandbyResponse>, args: &Promote) -> Pro
 }
 
 async fn hand_over(session: &Session, cancel: bool, yes: bool, dry_run: bool) -> anyhow::Result<()> {
-    let mut request = v1::HandOverRequest::default();
-    request.backup_name = format!("hand-over-{}", present_time());
-    request.cancel = cancel;
-    request.validate_only = true;
+    let mut request = v1::HandOverRequest {
+        backup_name: format!("hand-over-{}", present_time()),
+        cancel,
+        validate_only: true,
+    };
     session.call(session.client.hand_over(request.clone())).await?;
     let (question, verb) = if cancel {
         ("Accept writes again? If the standby was promoted, the two clusters will diverge.", "accept")

@@ -19,10 +19,8 @@ pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exi
     let file = read(args).with_context(|| format!("could not read {}", args.file.display()))?;
     let passwords =
         StateFile::parse(&file).map_err(|problem| vec![problem]).and_then(|it| it.read_passwords(&args.file));
-    let mut request = ApplyStateRequest::default();
-    request.file = file.into();
-    request.prune = args.prune;
-    request.validate_only = true;
+    let mut request =
+        ApplyStateRequest { file: file.into(), prune: args.prune, validate_only: true, ..Default::default() };
     let mut checked = ApplyStateResponse::default();
     match passwords {
         Ok(passwords) => {

@@ -55,8 +55,7 @@ impl Kafka {
         let mut acls = Vec::new();
         for resource in response.resources {
             for entry in resource.acls {
-                let mut acl = KafkaAcl::default();
-                acl.resource_type = resource.resource_type.into();
+                let mut acl = KafkaAcl { resource_type: resource.resource_type.into(), ..Default::default() };
                 acl.resource_name.clone_from(&resource.resource_name);
                 acl.pattern_type = resource.pattern_type.into();
                 acl.principal = entry.principal;

@@ -53,10 +53,11 @@ pub(crate) fn differences(acls: &Acls, is_comparison: bool) -> Vec<String> {
 
 /// Copies all ACLs, whichever topics are mirrored: a subset could lack a denial that restricts the rest.
 pub(super) async fn copy_acls(client: &Client, copier: &Copier<'_>) -> anyhow::Result<Acls> {
-    let mut request = v1::ImportKafkaAclsRequest::default();
-    request.acls = copier.kafka.acls().await.context("could not read Kafka's ACLs")?;
-    // A run that follows must not copy, because a denial for all users would apply to the mirror too.
-    request.validate_only = copier.args.dry_run || copier.args.verify || copier.args.follow;
+    let request = v1::ImportKafkaAclsRequest {
+        acls: copier.kafka.acls().await.context("could not read Kafka's ACLs")?,
+        // A run that follows must not copy, because a denial for all users would apply to the mirror too.
+        validate_only: copier.args.dry_run || copier.args.verify || copier.args.follow,
+    };
 
     // Asked first, so that a failure here cannot hide the result of the import.
     let is_enforced = client.describe_session().await?.enforced;

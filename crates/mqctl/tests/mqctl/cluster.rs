@@ -6,6 +6,7 @@ use std::{collections::VecDeque, sync::Mutex};
 use mq_proto::v1::{
     self,
     cluster_service_server::{ClusterService, ClusterServiceServer},
+    queue_service_server::{QueueService, QueueServiceServer},
 };
 use serde_json::json;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -46,7 +47,9 @@ impl Cluster {
     pub(crate) async fn start(self) -> Mqctl {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");
         let endpoint = listener.local_addr().expect("it is bound").to_string();
-        let server = tonic::transport::Server::builder().add_service(ClusterServiceServer::new(self));
+        let server = tonic::transport::Server::builder()
+            .add_service(ClusterServiceServer::new(self))
+            .add_service(QueueServiceServer::new(Queues));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Mqctl { endpoint }
     }
@@ -78,7 +81,13 @@ fn description(ready: bool) -> v1::DescribeClusterResponse {
 }
 
 fn partition(id: i32, leader_id: i32, second_is_in_sync: bool) -> v1::PartitionStatus {
-    let replica = |broker_id, in_sync| v1::Replica { broker_id, voter: true, in_sync, ..Default::default() };
+    let replica = |broker_id, in_sync| v1::Replica {
+        broker_id,
+        voter: true,
+        in_sync,
+        keeps_up: in_sync,
+        ..Default::default()
+    };
     let replicas = vec![replica(1, true), replica(2, second_is_in_sync)];
     let [log_start_offset, high_watermark, size_bytes] = if leader_id > 0 { [2, 9, 100] } else { [-1; 3] };
     v1::PartitionStatus {
@@ -124,62 +133,69 @@ fn stop_check(can_stop: bool) -> v1::CheckStopResponse {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// Implements the service. The calls listed are those that these tests do not make.
-macro_rules! service_without {
-    ($($name:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl ClusterService for Cluster {
-            async fn describe_cluster(
-                &self,
-                _: Request<v1::DescribeClusterRequest>,
-            ) -> Answer<v1::DescribeClusterResponse> {
-                if self.hangs { std::future::pending().await } else { Ok(Response::new(description(!self.catches_up))) }
-            }
-
-            async fn check_health(&self, _: Request<v1::CheckHealthRequest>) -> Answer<v1::CheckHealthResponse> {
-                let next = self.health.lock().expect("no panic while it is held").pop_front();
-                next.map(Response::new).ok_or_else(|| Status::internal("gone"))
-            }
-
-            async fn list_partitions(
-                &self,
-                _: Request<v1::ListPartitionsRequest>,
-            ) -> Answer<v1::ListPartitionsResponse> {
-                let partitions = vec![partition(0, 1, true), partition(1, 1, false), partition(2, 0, true)];
-                Ok(Response::new(v1::ListPartitionsResponse { partitions, ..Default::default() }))
-            }
-
-            async fn check_stop(&self, _: Request<v1::CheckStopRequest>) -> Answer<v1::CheckStopResponse> {
-                let next = self.can_stop.lock().expect("no panic while it is held").pop_front();
-                Ok(Response::new(stop_check(next.unwrap_or(false))))
-            }
-
-            async fn rebalance(&self, _: Request<v1::RebalanceRequest>) -> Answer<v1::RebalanceResponse> {
-                Ok(Response::new(v1::RebalanceResponse { moves: vec![endless_move()] }))
-            }
-
-            async fn raise_level(&self, _: Request<v1::RaiseLevelRequest>) -> Answer<v1::RaiseLevelResponse> {
-                Ok(Response::new(v1::RaiseLevelResponse { level: 2 }))
-            }
-
-            $(async fn $name(&self, _: Request<v1::$request>) -> Answer<v1::$response> {
-                Err(Status::unimplemented("not in this test"))
-            })*
+#[tonic::async_trait]
+impl ClusterService for Cluster {
+    async fn describe_cluster(
+        &self,
+        _: Request<v1::DescribeClusterRequest>,
+    ) -> Answer<v1::DescribeClusterResponse> {
+        if self.hangs {
+            std::future::pending().await
+        } else {
+            Ok(Response::new(description(!self.catches_up)))
         }
-    };
+    }
+
+    async fn check_health(&self, _: Request<v1::CheckHealthRequest>) -> Answer<v1::CheckHealthResponse> {
+        let next = self.health.lock().expect("no panic while it is held").pop_front();
+        next.map(Response::new).ok_or_else(|| Status::internal("gone"))
+    }
+
+    async fn list_partitions(
+        &self,
+        _: Request<v1::ListPartitionsRequest>,
+    ) -> Answer<v1::ListPartitionsResponse> {
+        let partitions = vec![partition(0, 1, true), partition(1, 1, false), partition(2, 0, true)];
+        Ok(Response::new(v1::ListPartitionsResponse { partitions, ..Default::default() }))
+    }
+
+    async fn check_stop(&self, _: Request<v1::CheckStopRequest>) -> Answer<v1::CheckStopResponse> {
+        let next = self.can_stop.lock().expect("no panic while it is held").pop_front();
+        Ok(Response::new(stop_check(next.unwrap_or(false))))
+    }
+
+    async fn rebalance(&self, _: Request<v1::RebalanceRequest>) -> Answer<v1::RebalanceResponse> {
+        Ok(Response::new(v1::RebalanceResponse { moves: vec![endless_move()] }))
+    }
+
+    async fn raise_level(&self, _: Request<v1::RaiseLevelRequest>) -> Answer<v1::RaiseLevelResponse> {
+        Ok(Response::new(v1::RaiseLevelResponse { level: 2 }))
+    }
 }
 
-service_without! {
-    explain(ExplainRequest) -> ExplainResponse;
-    describe_disks(DescribeDisksRequest) -> DescribeDisksResponse;
-    list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
-    close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
-    move_partition(MovePartitionRequest) -> MovePartitionResponse;
-    recover_partition(RecoverPartitionRequest) -> RecoverPartitionResponse;
-    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
-    drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
-    undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
-    remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
+/// Describes any queue, and fails to explain it.
+struct Queues;
+
+#[tonic::async_trait]
+impl QueueService for Queues {
+    async fn describe_queue(
+        &self,
+        _: Request<v1::DescribeQueueRequest>,
+    ) -> Answer<v1::DescribeQueueResponse> {
+        let queue = v1::Queue { topic: "t".to_owned(), group: "g".to_owned(), ..Default::default() };
+        Ok(Response::new(v1::DescribeQueueResponse { queue: Some(queue), ..Default::default() }))
+    }
+
+    async fn explain_queue(&self, _: Request<v1::ExplainQueueRequest>) -> Answer<v1::ExplainQueueResponse> {
+        Err(Status::internal("gone"))
+    }
+}
+
+#[tokio::test]
+async fn a_queue_that_cannot_be_explained_is_not_reported_as_healthy() {
+    let mqctl = Cluster::default().start().await;
+    let explained = mqctl.run("explain queue t g").await;
+    assert!(!explained.status.success() && text(&explained.stderr).contains("gone"), "{explained:?}");
 }
 
 const FINDINGS: &str = "not healthy\nSEVERITY  SUBJECT  CODE        FOR  MESSAGE\nerror     t/2      LEADERLESS  -    no leader\n";

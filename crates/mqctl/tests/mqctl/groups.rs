@@ -3,6 +3,7 @@
 use mq_proto::v1::{self, group_service_client::GroupServiceClient};
 use mq_testkit::within;
 use serde_json::json;
+use tokio_stream::StreamExt;
 
 use crate::{
     broker::broker_after,
@@ -77,25 +78,20 @@ async fn seeks_are_shown_first_made_listed_and_taken_back() {
 async fn a_group_is_deleted_only_without_members_and_after_a_confirmation() {
     let (mqctl, _broker) = broker_after(&PREPARED).await;
     let mut client = GroupServiceClient::connect(format!("http://{}", mqctl.endpoint)).await.unwrap();
-    let mut heartbeat = v1::GroupHeartbeatRequest {
+    let subscribe = v1::Subscribe {
         group: "billing".into(),
         member_id: "m".into(),
         instance_id: "worker".into(),
-        subscription: Some(v1::Subscription {
-            topics: vec!["t".into(), "typo".into()],
-            ..Default::default()
-        }),
+        topics: vec!["t".into(), "typo".into()],
         session_timeout_ms: 600_000,
-        max_wait_ms: 1_000,
         ..Default::default()
     };
-    within(async {
-        while heartbeat.owned.as_ref().is_none_or(|owned| owned.partitions.is_empty()) {
-            let response = client.group_heartbeat(heartbeat.clone()).await.unwrap().into_inner();
-            (heartbeat.member_epoch, heartbeat.owned) = (response.member_epoch, response.assignment);
-        }
-    })
-    .await;
+    let request = v1::ConsumeRequest { action: Some(v1::consume_request::Action::Subscribe(subscribe)) };
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let mut responses = client.consume(requests).await.unwrap().into_inner();
+    let mut next_event = async || within(responses.message()).await.unwrap().unwrap().event;
+    while !matches!(next_event().await, Some(v1::consume_response::Event::Fetched(_))) {}
+
     let explained = table(&mqctl, "explain group billing").await;
     assert!(
         explained.contains("warning typo MISSING_TOPIC") && explained.ends_with(" t/0,1 -"),

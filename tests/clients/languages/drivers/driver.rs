@@ -80,9 +80,7 @@ async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
         }
         ("atomic", [other]) => {
             let next = v1::NextOffset { topic_partition: Some(first_partition(topic)), next_offset: 1 };
-            let mut commit = v1::GroupOffsets::default();
-            commit.group = topic.into();
-            commit.offsets = vec![next];
+            let commit = v1::GroupOffsets { group: topic.into(), offsets: vec![next], ..Default::default() };
             let writes = [(topic, ProducerRecord::value("a")), (other, ProducerRecord::value("b"))];
             let stored = client.produce_atomic(writes, KeyedOptions::default().with_commit(commit)).await?;
             println!("{} {}", stored.offsets[0], stored.offsets[1]);

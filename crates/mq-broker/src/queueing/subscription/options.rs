@@ -15,8 +15,6 @@ pub struct SubscribeOptions {
     pub pull_records_max: u64,
     /// How long its locks last. 0: as the queues' configs say.
     pub lock_ms: u32,
-    /// Whether its locks outlast a stop of this broker. It must then be closed at [`crate::Subscription::until_stop_is_expected`].
-    pub keeps_locks: bool,
     /// A subscriber is sent records; a holder asks for each with [`crate::Subscription::get`].
     pub role: Role,
     /// Who it is, for operators. Its user and address are added.
@@ -39,7 +37,8 @@ pub struct WorkerOptions {
     pub concurrency: u64,
     /// How long locks last if neither the worker nor the queue's `lock.ms` sets that.
     pub default_lock_ms: u32,
-    /// The name of a session that outlives this consumer; `None`: the locks end with the consumer.
+    /// The name of a session that outlives this consumer; `None`: the locks end with the consumer. With a session,
+    /// the consumer must be closed at [`crate::Subscription::until_stop_is_expected`].
     pub session_name: Option<String>,
     /// Greater for each later consumer of the session.
     pub stream_number: u32,
@@ -54,7 +53,6 @@ impl Default for SubscribeOptions {
             credit: Credit::NONE,
             pull_records_max: u64::MAX,
             lock_ms: 0,
-            keeps_locks: false,
             role: Role::Subscriber,
             label: String::new(),
             priority: 0,
@@ -78,7 +76,7 @@ impl SubscribeOptions {
                 worker.session_name.as_ref().map(|name| session_named(name, worker.stream_number));
             consumer.set_concurrency(worker.concurrency, 0);
         }
-        consumer.keeps_locks = self.keeps_locks || consumer.session.is_some();
+        consumer.keeps_locks = consumer.session.is_some();
         consumer
     }
 }

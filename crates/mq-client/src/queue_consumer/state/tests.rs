@@ -30,18 +30,9 @@ impl Run {
         run
     }
 
-    /// With a broker before 0.15.
-    fn start_fallback(takes_limits: bool) -> Run {
-        let mut run = Run { lock: LOCK, limit: None, ..Run::start() };
-        run.state.takes_limits = takes_limits;
-        run.state.receive(Event::Started(WorkStarted::default()), run.now);
-        run
-    }
-
     fn open(&mut self) {
         self.limit = Some(self.state.call_opened());
-        let mut started = WorkStarted::default();
-        started.queue_lock_ms = milliseconds(LOCK);
+        let started = WorkStarted { queue_lock_ms: milliseconds(LOCK) };
         self.state.receive(Event::Started(started), self.now);
     }
 
@@ -233,21 +224,11 @@ fn an_application_that_seldom_asks_and_never_waits_gets_records_in_the_end() {
 }
 
 #[test]
-fn an_older_broker_gets_no_limit_and_its_surplus_is_renewed() {
-    let mut run = Run::start_fallback(false);
-    run.deliver(3);
-    let _held = run.take();
-    run.pass(LOCK / 2);
-    assert_eq!(run.sent(AckAction::Renew), ["1", "2", "3"]);
-    assert_eq!((run.limit, run.acks.len()), (None, 0));
-}
-
-#[test]
 fn the_application_hears_only_of_its_own_acks_and_gets_no_record_whose_lock_is_lost() {
-    let mut run = Run::start_fallback(false);
+    let mut run = Run { lock: 3 * SECOND, ..Run::start() };
     run.deliver(3);
     let held = run.take();
-    run.pass(LOCK / 2);
+    run.pass(run.lock / 2);
     assert_eq!(run.state.acknowledge(ack(AckAction::Accept, held), run.now), 1);
     run.send();
     run.answer(&["1", "2", "1"]);
@@ -274,8 +255,8 @@ fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
 }
 
 #[test]
-fn after_an_upgrade_a_new_call_keeps_what_the_application_holds_and_returns_the_rest() {
-    let mut run = Run::start_fallback(true);
+fn a_new_call_keeps_what_the_application_holds_and_returns_the_rest() {
+    let mut run = Run { lock: LOCK, ..Run::start() };
     run.deliver(3);
     let held = run.take();
     run.state.call_ended();

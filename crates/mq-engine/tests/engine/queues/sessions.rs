@@ -214,7 +214,7 @@ fn a_restored_lock_that_has_ended_is_not_revived_by_a_late_request() {
 }
 
 #[test]
-fn a_session_adopts_the_locks_of_a_streaming_pull_and_can_close_at_a_new_leader() {
+fn a_session_adopts_the_locks_of_a_plain_stream_and_can_close_at_a_new_leader() {
     let mut queue = Queue::with(&[]);
     queue.send(&[PLAIN]);
     let mut stream = Stream::new(1, &queue.orphans(1));

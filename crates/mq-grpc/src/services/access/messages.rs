@@ -108,15 +108,15 @@ pub(super) fn kafka_acl(given: &v1::KafkaAcl) -> Acl {
 
 pub(super) fn kafka_acl_message(rule: &Rule) -> v1::KafkaAcl {
     let acl = to_acl(rule);
-    let mut message = v1::KafkaAcl::default();
-    message.resource_type = acl.resource_type.into();
-    message.resource_name = acl.resource_name;
-    message.pattern_type = acl.resource_pattern_type.into();
-    message.principal = acl.principal;
-    message.host = acl.host;
-    message.operation = acl.operation.into();
-    message.permission_type = acl.permission_type.into();
-    message
+    v1::KafkaAcl {
+        resource_type: acl.resource_type.into(),
+        resource_name: acl.resource_name,
+        pattern_type: acl.resource_pattern_type.into(),
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation.into(),
+        permission_type: acl.permission_type.into(),
+    }
 }
 
 pub(super) fn quota(given: v1::Quota) -> Result<Quota, Error> {

@@ -11,8 +11,7 @@ use mq_broker::{BackupsOverview, Fencing, PromotionOptions};
 use mq_proto::v1;
 
 fn message_of(backup: &Backup) -> v1::StandbyBackup {
-    let mut message = v1::StandbyBackup::default();
-    message.number = signed(backup.number);
+    let mut message = v1::StandbyBackup { number: signed(backup.number), ..Default::default() };
     message.name.clone_from(&backup.name);
     message.taken_at_ms = backup.taken_at_ms;
     message
@@ -27,10 +26,10 @@ pub(super) async fn start_standby(
         .backups()
         .start_standby(request.archive_id, request.replace, request.validate_only)
         .await?;
-    let mut response = v1::StartStandbyResponse::default();
-    response.backup = Some((&begun.backup).into());
-    response.replaced_topics = begun.replaced_topics;
-    Ok(response)
+    Ok(v1::StartStandbyResponse {
+        backup: Some((&begun.backup).into()),
+        replaced_topics: begun.replaced_topics,
+    })
 }
 
 pub(super) async fn describe_standby(
@@ -38,9 +37,11 @@ pub(super) async fn describe_standby(
     _: v1::DescribeStandbyRequest,
 ) -> Answer<v1::DescribeStandbyResponse> {
     let BackupsOverview { catalog, status, .. } = call.broker.backups().overview().await?;
-    let mut response = v1::DescribeStandbyResponse::default();
-    response.handed_over = catalog.hand_over.is_some();
-    response.writable = catalog.why_not_writable().is_none();
+    let mut response = v1::DescribeStandbyResponse {
+        handed_over: catalog.hand_over.is_some(),
+        writable: catalog.why_not_writable().is_none(),
+        ..Default::default()
+    };
     if let Some(successor) = &catalog.successor {
         response.successor_archive_id.clone_from(&successor.archive_id);
     }
@@ -80,11 +81,11 @@ pub(super) async fn promote_standby(
         fencing,
     };
     let begun = call.broker.backups().promote_standby(options, request.validate_only).await?;
-    let mut response = v1::PromoteStandbyResponse::default();
-    response.backup = Some(message_of(&begun.backup));
-    response.fencing = begun.fences;
-    response.problem = begun.problem.map(|problem| problem.to_string()).unwrap_or_default();
-    Ok(response)
+    Ok(v1::PromoteStandbyResponse {
+        backup: Some(message_of(&begun.backup)),
+        fencing: begun.fences,
+        problem: begun.problem.map(|problem| problem.to_string()).unwrap_or_default(),
+    })
 }
 
 pub(super) async fn hand_over(call: &Call, request: v1::HandOverRequest) -> Answer<v1::HandOverResponse> {

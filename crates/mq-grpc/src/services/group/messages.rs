@@ -45,59 +45,6 @@ pub(super) fn partition_offset(
     })
 }
 
-pub(super) fn heartbeat(
-    broker: &BrokerSession,
-    request: v1::GroupHeartbeatRequest,
-    client_id: String,
-) -> Result<groups::Heartbeat, Error> {
-    // By stale metadata a name may mean another topic, and a partition that is still read would be released.
-    let by_id = |named: v1::TopicPartition| match named.topic_id.is_empty() {
-        true => Err(invalid(
-            "owned",
-            "a partition has no topic_id; send the partitions as the assignment named them",
-        )),
-        false => group_partition(broker, Some(named)),
-    };
-    let owned = request.owned.map(|owned| owned.partitions.into_iter().map(by_id).collect()).transpose()?;
-    Ok(groups::Heartbeat {
-        group: request.group,
-        member: request.member_id,
-        epoch: request.member_epoch,
-        session: 0,
-        profile: groups::Profile {
-            instance: request.instance_id,
-            client_id,
-            address: broker.session().address.to_string(),
-            rack: request.rack,
-            session_timeout_ms: not_negative("session_timeout_ms", request.session_timeout_ms)?,
-            rebalance_timeout_ms: not_negative("rebalance_timeout_ms", request.rebalance_timeout_ms)?,
-            ..Default::default()
-        },
-        subscription: request.subscription.map(|given| groups::Subscription {
-            topics: given.topics,
-            pattern: given.topic_pattern,
-            assignor: given.assignor,
-            permitted: None,
-        }),
-        owned: owned.map(|partitions| groups::Owned { partitions }),
-        leave: request.leave.map(|leave| groups::Leave { coming_back: leave.coming_back }),
-        max_wait_ms: not_negative("max_wait_ms", request.max_wait_ms)?,
-        has_progressed: false,
-        is_resuming: false,
-    })
-}
-
-pub(super) fn heartbeat_response(reply: &groups::HeartbeatReply) -> v1::GroupHeartbeatResponse {
-    let held = reply.assignment.iter().flat_map(|held| &held.partitions);
-    v1::GroupHeartbeatResponse {
-        member_epoch: reply.epoch,
-        heartbeat_interval_ms: reply.interval_ms as i32,
-        assignment: reply.assignment.as_ref().map(|held| assignment(&held.partitions)),
-        lease_ms: reply.lease_ms as i32,
-        new_partitions: assignment(held.filter(|held| held.is_new)).partitions,
-    }
-}
-
 fn assignment<'held>(held: impl IntoIterator<Item = &'held groups::HeldPartition>) -> v1::Assignment {
     v1::Assignment {
         partitions: held.into_iter().map(|held| named(held.topic_name.clone(), held.partition)).collect(),

@@ -17,26 +17,13 @@ const HOLD_DEFAULT_MS: u32 = 30 * 60_000;
 /// A shorter id is unlikely to be random, and two workers with one id would take each other's locks.
 const SESSION_ID_BYTES: RangeInclusive<usize> = 16..=128;
 
-/// The call that a stream serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
-    Work,
-    /// The concurrency is the whole prefetch, and the hold time defaults to the queue's `lock.ms`.
-    StreamingPull,
-}
-
 /// The options, with the upper bound as their credit.
-pub(super) fn options(method: Method, start: &v1::WorkStart) -> Result<SubscribeOptions, Error> {
-    let (lock_field, worker) = match method {
-        Method::Work => ("hold_ms", Some(worker_options(start)?)),
-        Method::StreamingPull => ("lock_ms", None),
-    };
+pub(super) fn options(start: &v1::WorkStart) -> Result<SubscribeOptions, Error> {
+    let worker = worker_options(start)?;
 
     let mut records = record_count("max_outstanding_records", start.max_outstanding_records)?;
     check_outstanding("max_outstanding_records", records)?;
-    if let Some(worker) = &worker
-        && start.max_outstanding_records == 0
-    {
+    if start.max_outstanding_records == 0 {
         check_outstanding("concurrency", worker.concurrency)?;
         records = records.max(worker.concurrency);
     }
@@ -45,8 +32,13 @@ pub(super) fn options(method: Method, start: &v1::WorkStart) -> Result<Subscribe
         bytes => bytes,
     };
 
-    let lock_ms = not_negative(lock_field, start.hold_ms)?;
-    Ok(SubscribeOptions { credit: Credit { records, bytes }, lock_ms, worker, ..SubscribeOptions::default() })
+    let lock_ms = not_negative("hold_ms", start.hold_ms)?;
+    Ok(SubscribeOptions {
+        credit: Credit { records, bytes },
+        lock_ms,
+        worker: Some(worker),
+        ..SubscribeOptions::default()
+    })
 }
 
 fn worker_options(start: &v1::WorkStart) -> Result<WorkerOptions, Error> {

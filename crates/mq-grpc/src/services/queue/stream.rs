@@ -2,12 +2,12 @@
 //!
 //! Each stream has one task, in which reading records, taking acks and sending go on side by side, so that none can
 //! hold up another. However the task ends, the subscription is dropped, which releases its records unless they
-//! belong to a session, or the client has asked to keep its locks and the broker stops.
+//! belong to a session.
 
 use super::messages::{held_bytes, locked_records};
 use super::pull::open_queues;
 use super::results::Results;
-use super::start::{Method, options};
+use super::start::options;
 use crate::call::Call;
 use crate::services::group::messages::not_negative;
 use crate::services::paced_requests::PacedRequests;
@@ -56,7 +56,6 @@ impl Drop for InHand {
 
 struct Stream {
     call: Call,
-    method: Method,
     group: String,
     subscription: Arc<Subscription>,
     requests: Requests,
@@ -68,8 +67,6 @@ struct Stream {
     unsent: Option<Response>,
     in_hand: Option<InHand>,
     phase: Phase,
-    /// What `start` has allowed. A limit only lowers it.
-    credit_max: Credit,
     /// Whether the limit is 0.
     is_paused: bool,
     /// Zero: the client sends no heartbeats.
@@ -95,33 +92,19 @@ pub(super) async fn work(
     requests: Streaming<v1::WorkRequest>,
     client_id: String,
 ) -> Answer<Responses<v1::WorkResponse>> {
-    let response = |event| {
-        let mut response = v1::WorkResponse::default();
-        response.event = Some(event);
-        response
-    };
-    Ok(responses(call, Method::Work, PacedRequests::new(requests), client_id).map_ok(response).boxed())
+    let requests = PacedRequests::new(requests);
+    let events = stream_with_permits(call, |responses| serve(call.clone(), requests, client_id, responses));
+    Ok(events.map_ok(|event| v1::WorkResponse { event: Some(event) }).boxed())
 }
 
 /// Serves one stream until the client ends it, one of its queues is deleted, or the broker stops.
-pub(super) fn responses(
-    call: &Call,
-    method: Method,
-    requests: Requests,
-    client_id: String,
-) -> Responses<Event> {
-    stream_with_permits(call, |responses| serve(call.clone(), method, requests, client_id, responses))
-}
-
 async fn serve(
     call: Call,
-    method: Method,
     requests: Requests,
     client_id: String,
     responses: mpsc::Sender<Response>,
 ) -> Answer<()> {
-    let mut stream =
-        call.until_stopping(Stream::open(call.clone(), method, requests, client_id, responses)).await?;
+    let mut stream = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses)).await?;
     let stop = &call.shared.stopping;
     let subscription = Arc::clone(&stream.subscription);
     tokio::select! {
@@ -141,34 +124,27 @@ async fn serve(
 impl Stream {
     async fn open(
         call: Call,
-        method: Method,
         mut requests: Requests,
         client_id: String,
         responses: mpsc::Sender<Response>,
     ) -> Answer<Stream> {
         let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
-            return Err(invalid("action", format!("the first message of {method:?} must be `start`")).into());
+            return Err(invalid("action", "the first message of Work must be `start`").into());
         };
         let start_memory =
             call.shared.waiting.admit(&start, start.topics.len() + start.held_lock_tokens.len())?;
         let heartbeat_timeout =
             Duration::from_millis(not_negative("heartbeat_timeout_ms", start.heartbeat_timeout_ms)?);
-        let mut options = options(method, &start)?;
+        let mut options = options(&start)?;
         options.label = client_id;
-        let credit_max = options.credit;
-        if method == Method::StreamingPull {
-            options.keeps_locks = call.flags.keeps_locks;
-            options.credit = limited(credit_max, "first_limit", start.concurrency.unwrap_or(i32::MAX))?;
-        }
 
         let filter = start.filter.as_deref();
         let (queues, followed) = open_queues(&call, &start.group, start.topics, filter).await?;
-        let mut started = v1::WorkStarted::default();
-        started.queue_lock_ms =
-            queues.iter().map(|queue| queue.config().lock_ms).min().unwrap_or(0).cast_signed();
+        let started = v1::WorkStarted {
+            queue_lock_ms: queues.iter().map(|queue| queue.config().lock_ms).min().unwrap_or(0).cast_signed(),
+        };
         let subscription = call.broker.queues().subscribe(queues, options).await.map_err(counted)?;
         Ok(Stream {
-            method,
             group: start.group,
             subscription: Arc::new(subscription),
             requests,
@@ -178,7 +154,6 @@ impl Stream {
             in_hand: None,
             unsent: Some(without_records(&call, Event::Started(started))),
             phase: Phase::Delivering,
-            credit_max,
             is_paused: start.concurrency == Some(0),
             heartbeat_timeout,
             heard_at: Instant::now(),
@@ -234,7 +209,7 @@ impl Stream {
                     self.take_back_unsent();
                 }
             }
-            () = self.subscription.until_surplus(), if wants_records && self.method == Method::Work => {
+            () = self.subscription.until_surplus(), if wants_records => {
                 self.unsent = Some(without_records(&self.call, Event::Reclaim(v1::WorkReclaim::default())));
             }
             Some(response) = OptionFuture::from(self.reading.as_mut()) => {
@@ -292,15 +267,7 @@ impl Stream {
                 Ok(())
             }
             Some(Action::Limit(limit)) => {
-                match self.method {
-                    Method::Work => {
-                        self.subscription.set_concurrency(not_negative("concurrency", limit.concurrency)?);
-                    }
-                    Method::StreamingPull => {
-                        let credit = limited(self.credit_max, "max_outstanding_records", limit.concurrency)?;
-                        self.subscription.set_credit(credit);
-                    }
-                }
+                self.subscription.set_concurrency(not_negative("concurrency", limit.concurrency)?);
                 self.is_paused = limit.concurrency == 0;
                 if self.is_paused {
                     self.take_back_unsent();
@@ -319,7 +286,7 @@ impl Stream {
                 Ok(())
             }
             Some(Action::Start(_)) => Err(invalid("action", "`start` comes once")),
-            _ => Err(Error::Unimplemented { what: format!("this action of {:?}", self.method) }),
+            _ => Err(Error::Unimplemented { what: "this action of Work".to_owned() }),
         }
     }
 
@@ -335,11 +302,6 @@ impl Stream {
         self.reading = None;
         self.in_hand = None;
     }
-}
-
-fn limited(credit_max: Credit, field: &'static str, limit: i32) -> Result<Credit, Error> {
-    let limit: u64 = not_negative(field, limit)?;
-    Ok(Credit { records: limit.min(credit_max.records), ..credit_max })
 }
 
 /// The next request. Fails if a client that has promised heartbeats stays silent.

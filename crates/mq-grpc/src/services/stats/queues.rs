@@ -7,57 +7,30 @@ use crate::services::describe::{signed, unanswered};
 use crate::services::group::budget::within_budget;
 use crate::services::queue::messages::dead_letter_route;
 use crate::status::{Answer, counted};
-use mq_broker::amqp::MANAGEMENT;
 use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::{Flow, QueueFigures, QueueTotals};
 use mq_proto::v1;
 use std::collections::HashMap;
 
-/// Those of `QueueStats` come first.
-const FIGURES: &[Figure<v1::QueueTraffic>] = &[
-    ("ready_count", |row| &mut stats_of(row).ready_count, i64::saturating_add),
-    ("locked_count", |row| &mut stats_of(row).locked_count, i64::saturating_add),
-    ("parked_count", |row| &mut stats_of(row).parked_count, i64::saturating_add),
-    ("dead_count", |row| &mut stats_of(row).dead_count, i64::saturating_add),
-    ("oldest_age_ms", |row| &mut stats_of(row).oldest_age_ms, i64::max),
+const FIGURES: &[Figure<v1::QueueStats>] = &[
+    ("ready_count", |row| &mut row.ready_count, i64::saturating_add),
+    ("locked_count", |row| &mut row.locked_count, i64::saturating_add),
+    ("parked_count", |row| &mut row.parked_count, i64::saturating_add),
+    ("dead_count", |row| &mut row.dead_count, i64::saturating_add),
+    ("oldest_age_ms", |row| &mut row.oldest_age_ms, i64::max),
     ("consumer_count", |row| &mut row.consumer_count, i64::saturating_add),
     ("records_in_per_second", |row| &mut row.records_in_per_second, i64::saturating_add),
     ("delivered_per_second", |row| &mut row.delivered_per_second, i64::saturating_add),
     ("accepted_per_second", |row| &mut row.accepted_per_second, i64::saturating_add),
 ];
-const STATS_FIGURES_COUNT: usize = 5;
-
-fn stats_of(row: &mut v1::QueueTraffic) -> &mut v1::QueueStats {
-    row.stats.get_or_insert_default()
-}
 
 pub(super) async fn list_queue_stats(
     call: &Call,
     request: v1::ListQueueStatsRequest,
 ) -> Answer<v1::ListQueueStatsResponse> {
-    let listed = list(call, &request, &FIGURES[..STATS_FIGURES_COUNT]).await?;
-    Ok(v1::ListQueueStatsResponse {
-        queues: listed.queues.into_iter().filter_map(|row| row.stats).collect(),
-        total_count: listed.total_count,
-        total: listed.total.and_then(|row| row.stats),
-        unanswered: listed.unanswered,
-    })
-}
-
-pub(super) async fn list_queue_traffic(
-    call: &Call,
-    request: v1::ListQueueStatsRequest,
-) -> Answer<v1::ListQueueTrafficResponse> {
-    list(call, &request, FIGURES).await
-}
-
-async fn list(
-    call: &Call,
-    request: &v1::ListQueueStatsRequest,
-    figures: &'static [Figure<v1::QueueTraffic>],
-) -> Answer<v1::ListQueueTrafficResponse> {
+    let request = &request;
     let _admitted = call.shared.waiting.admit(request, 0)?;
-    let page = &Page::new(request.page.clone(), figures)?;
+    let page = &Page::new(request.page.clone(), FIGURES)?;
     let fits = |wanted: &str, own: &str| wanted.is_empty() || wanted == own;
     within_budget(call, LIST_BYTES, || async move {
         let answers = call.broker.stats().queues().await.map_err(counted)?;
@@ -75,16 +48,12 @@ async fn list(
                 virtual_host: virtual_host.to_owned(),
                 amqp_name: amqp_name.to_owned(),
                 dead_letter_route: call.broker.queues().dead_letter_route(queue).map(dead_letter_route),
-                ..parts.as_deref().map(counts).unwrap_or_default()
+                ..parts.as_deref().map(figures).unwrap_or_default()
             };
-            let traffic = parts.as_deref().filter(|_| image.has(MANAGEMENT)).map(traffic);
-            Some((
-                searched_name(&stats),
-                v1::QueueTraffic { stats: Some(stats), ..traffic.unwrap_or_default() },
-            ))
+            Some((searched_name(&stats), stats))
         });
         let (queues, total_count, total) = page.cut(rows);
-        Ok(v1::ListQueueTrafficResponse {
+        Ok(v1::ListQueueStatsResponse {
             queues,
             total_count,
             total,
@@ -112,26 +81,20 @@ fn searched_name(row: &v1::QueueStats) -> String {
     format!("{}/{}{amqp_name}", row.topic, row.group)
 }
 
-fn counts(parts: &[QueueTotals]) -> v1::QueueStats {
+fn figures(parts: &[QueueTotals]) -> v1::QueueStats {
     let sum = |of: fn(&QueueTotals) -> u64| Some(signed(parts.iter().map(of).sum()));
+    let traffic = QueueFigures::of(&Vec::from_iter(parts));
+    let rate = |flow: Flow| Some(flow.per_second.ceil() as i64);
     v1::QueueStats {
         ready_count: sum(|it| it.ready_count),
         locked_count: sum(|it| it.locked_count),
         parked_count: sum(|it| it.parked_count),
         dead_count: sum(|it| it.dead_count),
         oldest_age_ms: parts.iter().map(|it| signed(it.oldest_age_ms)).max(),
+        consumer_count: Some(traffic.subscribers_count.into()),
+        records_in_per_second: rate(traffic.appended),
+        delivered_per_second: rate(traffic.delivered),
+        accepted_per_second: rate(traffic.accepted),
         ..Default::default()
-    }
-}
-
-fn traffic(parts: &[QueueTotals]) -> v1::QueueTraffic {
-    let figures = QueueFigures::of(&Vec::from_iter(parts));
-    let rate = |flow: Flow| Some(flow.per_second.ceil() as i64);
-    v1::QueueTraffic {
-        stats: None,
-        consumer_count: Some(figures.subscribers_count.into()),
-        records_in_per_second: rate(figures.appended),
-        delivered_per_second: rate(figures.delivered),
-        accepted_per_second: rate(figures.accepted),
     }
 }

@@ -18,12 +18,12 @@ function rate(perSecond: bigint | undefined): string {
 export function QueueRates({ queue: { topic, group } }: { queue: QueueName }): VNode {
   const { data, failure } = usePoll((options) => {
     const page = { nameContains: `${topic}/${group}`, pageSize: LISTED_QUEUES_MAX };
-    return api.stats.listQueueTraffic({ topic, page }, options);
+    return api.stats.listQueueStats({ topic, page }, options);
   }, []);
 
-  const traffic = failure ? undefined : data?.queues.find((it) => it.stats?.group === group);
+  const traffic = failure ? undefined : data?.queues.find((it) => it.group === group);
   const isLoaded = (data ?? failure) !== undefined || undefined;
-  const ageMs = traffic?.stats?.oldestAgeMs;
+  const ageMs = traffic?.oldestAgeMs;
   return (
     <>
       {failure && <Notice tone="warn">The rates could not be loaded: {failure.message}</Notice>}

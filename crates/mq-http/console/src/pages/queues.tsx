@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
 import { count } from "../format";
-import type { QueueStats, QueueTraffic } from "../gen/mq/v1/stats_service_pb";
+import type { QueueStats } from "../gen/mq/v1/stats_service_pb";
 import { href } from "../router";
 import { Page } from "../ui/layout";
 import { Empty } from "../ui/states";
@@ -15,21 +15,14 @@ export function DeadCount({ value }: { value: bigint | undefined }): VNode {
   return <span class={value === 0n ? undefined : "notable"}>{count(value)}</span>;
 }
 
-/** A queue with all its figures. */
-type Row = Partial<Omit<QueueStats, "$typeName">> & Omit<QueueTraffic, "$typeName">;
-
-function rowOf(traffic: QueueTraffic): Row {
-  return { ...traffic.stats, ...traffic };
-}
-
-const COLUMNS: Column<Row>[] = [
+const COLUMNS: Column<QueueStats>[] = [
   {
     title: "Queue",
     sortBy: "name",
     style: "fill",
     cell: (it) => (
       <>
-        <a href={href(["queues", it.topic ?? "", it.group ?? ""])}>{it.amqpName || `${it.topic} / ${it.group}`}</a>
+        <a href={href(["queues", it.topic, it.group])}>{it.amqpName || `${it.topic} / ${it.group}`}</a>
         {it.amqpName && <span class="muted"> · AMQP{it.virtualHost !== "/" && ` ${it.virtualHost}`}</span>}
       </>
     ),
@@ -62,9 +55,7 @@ export function QueueList({ topic }: { topic?: string }): VNode {
       rowKey={(it) => `${it.topic}/${it.group}`}
       empty={empty}
       load={(page, options) =>
-        api.stats
-          .listQueueTraffic({ page, topic }, options)
-          .then((it) => ({ ...it, rows: it.queues.map(rowOf), total: it.total && rowOf(it.total) }))
+        api.stats.listQueueStats({ page, topic }, options).then((it) => ({ ...it, rows: it.queues }))
       }
     />
   );

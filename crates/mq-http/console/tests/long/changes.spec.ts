@@ -1,5 +1,5 @@
 import amqp from "amqplib";
-import { findProgram, PASSWORD } from "../cluster";
+import { end, findProgram, PASSWORD } from "../cluster";
 import { change, expect, expectUsable, follow, logIn, press, test } from "../fixtures";
 
 test("a topic from its creation to its purge", async ({ page, cluster }) => {
@@ -109,13 +109,13 @@ test("queues and groups", async ({ page, cluster }) => {
   await change(page, "Delete", {}, "t");
   expect(cluster.mqctl("queue list")).not.toContain("a/b");
 
-  cluster.post("mq.v1.GroupService/GroupHeartbeat", {
-    group: "--readers",
-    memberId: "m",
-    subscription: { topics: ["t"] },
-  });
+  // A member that is killed stays in its group until its session times out.
+  const consumer = cluster.spawnMqctl("consume t --group=--readers --auto-ack");
+  await expect.poll(() => cluster.mqctl("group list")).toContain("--readers");
+  await end(consumer);
+  const { members } = cluster.post("mq.v1.GroupService/DescribeGroup", { group: "--readers" });
   await page.goto(`${cluster.url}#/groups/--readers?tab=members`);
-  await change(page, "Remove m");
+  await change(page, `Remove ${members[0].memberId}`);
   await change(page, "Delete", {}, "--readers");
   expect(cluster.mqctl("group list")).not.toContain("--readers");
 });
