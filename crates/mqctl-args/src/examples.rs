@@ -413,12 +413,12 @@ Examples:
 pub(crate) const APPLY: &str = "\
 Examples:
   mqctl apply cluster.toml --dry-run
-  mqctl apply cluster.toml
   mqctl apply cluster.toml --prune --yes -o json
   mqctl apply cluster.toml --check
 
-Nothing changes unless the whole file is valid. Each entry is complete: the roles, ACLs, quota and configs that it lacks \
-are removed. Objects that are not in the file are reported and kept. A change that can delete records, such as a shorter retention, needs confirmation.";
+Nothing changes unless the whole file is valid. A principal that the file names loses the roles, ACLs and quota that \
+the file lacks. Objects that are not in the file are reported and kept. A change that can delete records, such as a \
+shorter retention, needs confirmation.";
 
 pub(crate) const EXPORT: &str = "\
 Examples:
