@@ -145,7 +145,8 @@ fn objects_that_the_file_lacks_are_reported_and_only_users_and_acls_are_pruned()
 
 #[test]
 fn no_file_locks_out_the_administrators() {
-    let (mqd, directory) = (broker_with(STATE), scratch());
+    let mqd = broker_with(STATE);
+    let directory = scratch();
     let exported = local(&mqd, "export");
     let successor = "[[users]]\nname = 'next'\nroles = ['admin']\n";
     for (file, flags, problem) in [

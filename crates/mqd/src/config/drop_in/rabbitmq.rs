@@ -74,9 +74,7 @@ pub(super) fn translate(translation: &mut Translation<'_>, environment: &Environ
 fn translate_login(translation: &mut Translation<'_>, properties: &mut Properties) {
     // Like the keys that they set, the files are not read if mq's own configuration names the first administrator.
     let is_overridden = translation.has_initial_password();
-    // Bitnami's image has its default user without any variable for it, unless definitions bring the users.
-    let of_bitnami =
-        properties.take_first(&BITNAMI_VARIABLES).filter(|_| !translation.declared.has_definitions);
+    let of_bitnami = properties.take_first(&BITNAMI_VARIABLES);
     let mut take = |name: &str| match (properties.take(name), properties.take(&format!("{name}_file"))) {
         (None, Some(file)) if !is_overridden => translation.read_secret(&file),
         (value, _) => value,
@@ -89,6 +87,8 @@ fn translate_login(translation: &mut Translation<'_>, properties: &mut Propertie
         (Some((user, _)), Some((password, _))) => (user, password),
         (Some((user, default_password)), None) => (user.clone(), user.with(default_password)),
         (None, Some((password, default_user))) => (password.with(default_user), password),
+        // Bitnami's image has its default user without any variable for it, unless definitions bring the users.
+        (None, None) if translation.declared.has_definitions => return,
         (None, None) => {
             let Some(variable) = of_bitnami else { return };
             (variable.with(BITNAMI.default_user), variable.with(BITNAMI.default_password))

@@ -65,7 +65,9 @@ pub(super) fn translate(
         _ if own_seeds_count > 0 => set_id(translation, &node),
         (_, Some(list), [_, _, ..]) => {
             join(translation, &node, list, &voters);
-            if let Some(secret) = secret.filter(|_| translation.own.peer.secret_file.is_empty()) {
+            if let Some(secret) = secret
+                && translation.own.peer.secret_file.is_empty()
+            {
                 translation.set("peer.secret", &secret.value, &secret.origin);
             }
         }
