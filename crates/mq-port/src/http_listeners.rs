@@ -27,15 +27,16 @@ pub(crate) enum Incoming {
 }
 
 /// The new connections, those in `held` first, each with the session of its calls that have no credentials.
-pub(crate) fn incoming(
+pub(crate) fn incoming<'a>(
+    pool: &'a Pool,
     ports: Vec<TcpListener>,
     socket: Option<UnixListener>,
     held: Vec<(TcpStream, SocketAddr)>,
     protocol: &'static str,
-) -> BoxStream<'static, io::Result<(Incoming, Session)>> {
+) -> BoxStream<'a, io::Result<(Incoming, Session)>> {
     let on_ports = stream::iter(held).map(Ok).chain(stream::select_all(ports.into_iter().map(accepted)));
     let on_ports = on_ports.map(move |accepted| {
-        let (stream, session) = on_port(accepted?, protocol)?;
+        let (stream, session) = on_port(pool, accepted?, protocol)?;
         Ok((Incoming::Port(stream), session))
     });
     let Some(socket) = socket else { return on_ports.boxed() };
@@ -69,9 +70,6 @@ impl Incoming {
         connection: Arc<Connection>,
     ) -> io::Result<(Stream, HttpClient)> {
         let logins = |certificate| Some(ConnectionLogins::new(connection.session.clone(), certificate));
-        if let Incoming::Port(socket) = &self {
-            pool.broker.memory().limit().apply_to(socket);
-        }
         let (logins, stream) = match self {
             Incoming::Socket(socket) => (logins(None), Either::Right(UnixStream::from_std(socket)?)),
             Incoming::Port(socket) => match pool.open(port, socket, &connection.session).await? {

@@ -100,7 +100,8 @@ pub async fn serve_http<S, B>(
             serving.connection.close.run_until_cancelled(serving.run(incoming, service)).await;
         }
     };
-    serve_each(pool, protocol.name, incoming(listeners, socket, held, protocol.name), stopping, serve).await;
+    serve_each(pool, protocol.name, incoming(pool, listeners, socket, held, protocol.name), stopping, serve)
+        .await;
 }
 
 /// The HTTP settings of a new connection, with the permit for its flow-control window.

@@ -37,9 +37,8 @@ impl Ports {
         serve: impl Fn(usize, ConnectionSlot, std::net::TcpStream) -> F,
     ) {
         let accept = |accepted: io::Result<(TcpStream, SocketAddr)>| {
-            let (socket, session) = on_port(accepted?, protocol)?;
+            let (socket, session) = on_port(&self.pool, accepted?, protocol)?;
             SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
-            self.pool.broker.memory().limit().apply_to(&socket);
             Ok((socket, session))
         };
         let serve = &serve;
@@ -88,10 +87,13 @@ pub(crate) fn accepted(listener: TcpListener) -> impl Stream<Item = io::Result<(
 
 /// A new connection on a port, which belongs to no runtime yet, and its session until somebody logs in.
 pub(crate) fn on_port(
+    pool: &Pool,
     (socket, address): (TcpStream, SocketAddr),
     protocol: &'static str,
 ) -> io::Result<(std::net::TcpStream, Session)> {
     // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
     socket.set_nodelay(true)?;
-    Ok((socket.into_std()?, Session::anonymous(address, protocol)))
+    let socket = socket.into_std()?;
+    pool.broker.memory().limit().limit_unsent_bytes(&socket);
+    Ok((socket, Session::anonymous(address, protocol)))
 }
