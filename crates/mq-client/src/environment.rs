@@ -28,31 +28,33 @@ impl Options {
     /// # Errors
     /// The certificate authority cannot be read, or the user has no password.
     pub fn from_env() -> Result<Options, ClientError> {
-        let tls = variable("MQ_CA").map(|path| Tls::default().with_ca_file(path)).transpose();
+        let tls = env_variable("MQ_CA").map(|path| Tls::default().with_ca_file(path)).transpose();
         let tls = tls.map_err(|error| ClientError::BadTls { cause: error.to_string() })?;
 
-        let credentials = match (variable("MQ_TOKEN"), variable("MQ_USER"), variable("MQ_PASSWORD")) {
-            (Some(token), _, _) => Some(Credentials::token(token)),
-            (None, Some(user), Some(password)) => Some(Credentials::password(&user, &password)),
-            (None, Some(user), None) => {
-                let message = format!("the user {user} has no password; set MQ_PASSWORD");
-                let failure = Failure { reason: ErrorReason::InvalidRequest, message, ..Failure::default() };
-                return Err(ClientError::Refused(Box::new(failure)));
-            }
-            (None, None, _) => None,
-        };
+        let credentials =
+            match (env_variable("MQ_TOKEN"), env_variable("MQ_USER"), env_variable("MQ_PASSWORD")) {
+                (Some(token), _, _) => Some(Credentials::token(token)),
+                (None, Some(user), Some(password)) => Some(Credentials::password(&user, &password)),
+                (None, Some(user), None) => {
+                    let message = format!("the user {user} has no password; set MQ_PASSWORD");
+                    let failure =
+                        Failure { reason: ErrorReason::InvalidRequest, message, ..Failure::default() };
+                    return Err(ClientError::Refused(Box::new(failure)));
+                }
+                (None, None, _) => None,
+            };
         Ok(Options { tls, credentials, ..Options::default() })
     }
 }
 
 /// The addresses in `MQ_BROKERS`, which are separated by commas. There are none if it is unset.
 pub fn endpoints_from_env() -> Vec<String> {
-    let list = variable("MQ_BROKERS").unwrap_or_default();
+    let list = env_variable("MQ_BROKERS").unwrap_or_default();
     list.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect()
 }
 
-/// A blank variable counts as unset.
-fn variable(name: &str) -> Option<String> {
+/// The value of an environment variable. A blank one counts as unset.
+pub fn env_variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 

@@ -124,7 +124,7 @@ pub use backups::Verification;
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use decisions::UnresolvedHalves;
-pub use environment::{endpoints_from_env, parse_endpoint};
+pub use environment::{endpoints_from_env, env_variable, parse_endpoint};
 pub use error::{Attempt, ClientError, Failure};
 pub use keyed::{KeyedOptions, Stored};
 pub use mq_proto::v1;

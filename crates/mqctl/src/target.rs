@@ -4,14 +4,13 @@
 //! The profile in use counts only if no brokers are named. Otherwise its password would go to another cluster.
 
 use std::{
-    env,
     io::{self, IsTerminal},
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context;
-use mq_client::{Credentials, Options, Tls};
+use mq_client::{Credentials, Options, Tls, env_variable};
 use mq_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, read_certificates_pem, read_key_pem};
 
 use crate::{
@@ -50,7 +49,7 @@ impl Target {
         let brokers = if given.brokers.is_empty() { &profile.brokers } else { &given.brokers };
         let endpoints = endpoints(brokers).map_err(usage)?;
         let names_login = given.user.is_some() || given.token_file.is_some() || given.cert_dir.is_some();
-        let (login, credentials) = match (names_login, variable("MQ_TOKEN"), variable("MQ_USER")) {
+        let (login, credentials) = match (names_login, env_variable("MQ_TOKEN"), env_variable("MQ_USER")) {
             (true, _, _) => (given, credentials(given, None)?),
             (_, Some(token), _) => (given, Some(Credentials::token(token))),
             (_, _, Some(user)) => {
@@ -66,17 +65,12 @@ impl Target {
     }
 }
 
-/// The value of an environment variable, unless it is blank.
-pub(crate) fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.trim().is_empty())
-}
-
 fn named_profile(globals: &Globals) -> Option<String> {
-    globals.profile.clone().or_else(|| variable("MQ_PROFILE"))
+    globals.profile.clone().or_else(|| env_variable("MQ_PROFILE"))
 }
 
 fn names_brokers(globals: &Globals) -> bool {
-    !globals.connection.brokers.is_empty() || variable("MQ_BROKERS").is_some()
+    !globals.connection.brokers.is_empty() || env_variable("MQ_BROKERS").is_some()
 }
 
 /// What to try after a broker has refused the login.
@@ -119,7 +113,7 @@ pub(crate) fn tls(
         connection.ca.clone().map(Some).or(connection.tls.then_some(None)).or_else(beside)
     };
     let Some(ca) =
-        trust(given).or_else(|| variable("MQ_CA").map(|ca| Some(ca.into()))).or_else(|| trust(profile))
+        trust(given).or_else(|| env_variable("MQ_CA").map(|ca| Some(ca.into()))).or_else(|| trust(profile))
     else {
         return Ok(None);
     };
@@ -155,7 +149,7 @@ fn credentials(login: &Connection, password_file: Option<&Path>) -> anyhow::Resu
         })));
     }
     let Some(user) = &login.user else { return Ok(None) };
-    let password = match (password_file, variable("MQ_PASSWORD")) {
+    let password = match (password_file, env_variable("MQ_PASSWORD")) {
         (Some(path), _) => read_password(path)?,
         (None, Some(password)) => password,
         (None, None) => ask(&format!("Password of {user}: "), "give --password-file, or set MQ_PASSWORD")?,
@@ -187,7 +181,7 @@ pub(crate) fn ask(prompt: &str, otherwise: &str) -> anyhow::Result<String> {
 
 /// The password of `--from-user` in another system, such as Kafka.
 pub(crate) fn from_password(file: Option<&Path>, user: &str, system: &str) -> anyhow::Result<String> {
-    match (file, variable("MQ_FROM_PASSWORD")) {
+    match (file, env_variable("MQ_FROM_PASSWORD")) {
         (Some(path), _) => read_password(path),
         (None, Some(password)) => Ok(password),
         (None, None) => ask(

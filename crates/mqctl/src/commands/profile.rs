@@ -2,6 +2,8 @@
 
 use std::path::{self, PathBuf};
 
+use mq_client::env_variable;
+
 use super::auth::listed;
 use crate::{
     cli::Globals,
@@ -10,7 +12,7 @@ use crate::{
     output::{Output, yes_or_no},
     profile::{Connection, Profiles},
     table::Table,
-    target::{check_login, tls, variable},
+    target::{check_login, tls},
     text_input::read_secret,
 };
 
@@ -49,7 +51,7 @@ pub(super) fn use_from_now_on(globals: &Globals, name: String) -> anyhow::Result
 fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> anyhow::Result<()> {
     Profiles { current: Some(name), ..profiles }.write()?;
     globals.say(done);
-    for set in ["MQ_BROKERS", "MQ_PROFILE"].into_iter().filter(|name| variable(name).is_some()) {
+    for set in ["MQ_BROKERS", "MQ_PROFILE"].into_iter().filter(|name| env_variable(name).is_some()) {
         globals.say(&format!("but {set} is set, and takes precedence: unset {set}"));
     }
     Ok(())

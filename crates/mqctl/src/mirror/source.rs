@@ -2,6 +2,7 @@
 //! never count here: their secrets would go to another cluster.
 
 use anyhow::Context;
+use mq_client::env_variable;
 use mq_tls::{CA_FILE, Connector};
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     exit::usage,
     kafka::{Kafka, KafkaError, Login, Security, Selection},
     session::Session,
-    target::{from_password, is_loopback, variable},
+    target::{from_password, is_loopback},
     text_input::read_secret,
 };
 
@@ -45,7 +46,7 @@ fn login(args: &Mirror) -> anyhow::Result<Option<Login>> {
         if args.from_password_file.is_some() || args.from_mechanism.is_some() {
             return Err(usage("--from-password-file and --from-mechanism need --from-user"));
         }
-        let token = variable("MQ_FROM_TOKEN");
+        let token = env_variable("MQ_FROM_TOKEN");
         if token.is_none() && !extensions.is_empty() {
             return Err(usage("--from-token-extension needs --from-token-file or MQ_FROM_TOKEN"));
         }
