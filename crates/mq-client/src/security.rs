@@ -65,12 +65,11 @@ impl fmt::Debug for Tls {
 
 fn read_pem(path: &Path, label: &str) -> io::Result<Vec<u8>> {
     let read = fs::read(path).and_then(|bytes| {
-        // A file that cannot be decoded may still be PEM: comments between its blocks may have any encoding.
-        let pem = mq_types::text::decode(&bytes).map_or(bytes, String::into_bytes);
-        match String::from_utf8_lossy(&pem).contains(&format!("{label}-----")) {
-            true => Ok(pem),
-            false => Err(io::Error::other(format!("expected a {} in PEM", label.to_lowercase()))),
+        let pem = mq_types::pem::decode(&bytes)?;
+        if !pem.contains(&format!("{label}-----")) {
+            return Err(io::Error::other(format!("expected a {} in PEM", label.to_lowercase())));
         }
+        Ok(pem.into_bytes())
     });
     read.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use humantime::DurationError;
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::{SpanRelativeTo, Timestamp, civil::DateTime, fmt::friendly::SpanParser, tz::TimeZone};
 
 /// Parses a time to ms since the Unix epoch. Without a zone the time is local, as `date` prints it.
 pub fn parse_ms(text: &str) -> Option<i64> {
@@ -27,17 +26,22 @@ pub fn parse_ms_in(text: &str, zone: &TimeZone) -> Option<i64> {
     Some(at.as_millisecond())
 }
 
-/// Parses a duration such as `1h 30m`. Its terms are added here, because humantime panics if a carry overflows.
+/// Why a text is not a duration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected a duration such as 500ms, 1h 30m or 7d: larger units come first, and days and weeks are whole numbers; \
+     write months and years in days"
+)]
+pub struct DurationError;
+
+/// Parses a duration such as `1h 30m`. A day has 24 hours. Months and years are refused, because their lengths vary.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
-    let ends_term = |(at, sign): &(usize, char)| {
-        sign.is_ascii_digit() && text[..*at].trim_end().ends_with(char::is_alphabetic)
-    };
-    let (mut start, mut sum) = (0, Duration::ZERO);
-    for end in text.char_indices().filter(ends_term).map(|(at, _)| at).chain([text.len()]) {
-        let term = humantime::parse_duration(&text[std::mem::replace(&mut start, end)..end])?;
-        sum = sum.checked_add(term).ok_or(DurationError::NumberOverflow)?;
+    if text == "0" {
+        return Ok(Duration::ZERO);
     }
-    Ok(sum)
+    let span = SpanParser::new().parse_span(text.trim());
+    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    signed.and_then(Duration::try_from).map_err(|_| DurationError)
 }
 
 /// Parses a number of digits only: `+5` and `1_000` are refused.

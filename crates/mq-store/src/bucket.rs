@@ -225,8 +225,8 @@ fn clients(url: &Url, access: &Access) -> Result<(ClientOptions, reqwest::Client
 
     let mut authorities = Vec::new();
     if let Some(path) = &access.ca_file {
-        let pem =
-            std::fs::read(path).map_err(|error| format!("could not read {}: {error}", path.display()))?;
+        let pem = std::fs::read(path).and_then(|bytes| Ok(mq_types::pem::decode(&bytes)?.into_bytes()));
+        let pem = pem.map_err(|error| format!("could not read {}: {error}", path.display()))?;
         authorities = reqwest::Certificate::from_pem_bundle(&pem).unwrap_or_default();
         if authorities.is_empty() {
             return Err(format!("{} has no certificate in PEM", path.display()));

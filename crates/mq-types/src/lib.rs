@@ -22,6 +22,7 @@ pub mod mix;
 pub mod name;
 pub mod outcomes;
 pub mod partitioner;
+pub mod pem;
 pub mod persist;
 pub mod planted;
 pub mod printable;

@@ -1,29 +1,32 @@
-//! Decodes text as editors, shells and spreadsheets save it: UTF-8 or UTF-16, with or without a byte order mark (BOM),
-//! and with any line ends. The result is UTF-8 with `\n`.
+//! Reads text as editors, shells and spreadsheets save it. `encoding_rs` decodes it: as UTF-8, unless a byte order mark
+//! (BOM) says UTF-16. Every line end becomes `\n`.
 
-const BOM: char = '\u{feff}';
+use encoding_rs::{DecoderResult, UTF_8};
+
+pub(crate) const BOM: char = '\u{feff}';
 
 /// Why bytes are not the text that was expected. No variant quotes the text, which may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// The bytes are in an older encoding, or are binary.
-    #[error("it is not UTF-8 text: line {line} has another encoding, such as Windows-1252; save it as UTF-8")]
-    NotUtf8 {
-        /// The number of the line, from 1.
-        line: u64,
-    },
-    /// The bytes begin like UTF-16, but half of a character is missing.
-    #[error("it begins like UTF-16, but line {line} has half a character; save it as UTF-8")]
-    NotUtf16 {
+    /// The bytes are in an older encoding, are binary, or end inside a character.
+    #[error("it is not {encoding} text: line {line} is binary or has another encoding; save it as UTF-8")]
+    Malformed {
+        /// The encoding that the BOM names, or UTF-8.
+        encoding: &'static str,
         /// The number of the line, from 1.
         line: u64,
     },
     /// Text has no NUL.
-    #[error("line {line} has a NUL, so it is binary, UTF-32, or a mix of UTF-8 and UTF-16; save it as UTF-8")]
+    #[error(
+        "line {line} has a NUL, so it is binary, UTF-32, or UTF-16 without a byte order mark; save it as UTF-8"
+    )]
     Nul {
         /// The number of the line, from 1.
         line: u64,
     },
+    /// Files of two encodings were joined.
+    #[error("it begins in UTF-16 and continues in UTF-8; save all its parts as UTF-8")]
+    Mixed,
     /// A password or token is missing, or something else stands beside it.
     #[error("it must have exactly one line, but has {count}")]
     NotOneLine {
@@ -32,118 +35,49 @@ pub enum TextError {
     },
 }
 
-/// How characters are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    /// UTF-8, and so ASCII.
-    Utf8,
-    /// UTF-16 with the low byte first, as PowerShell's `>` and Excel's "Unicode Text" write it.
-    Utf16Le,
-    /// UTF-16 with the high byte first.
-    Utf16Be,
-}
-
-impl Encoding {
-    /// The encoding of a text that begins with these bytes. UTF-16 shows by its BOM, or by the zero byte of a first
-    /// character below U+0100.
-    pub fn of(start: &[u8]) -> Encoding {
-        match start {
-            [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => Encoding::Utf16Le,
-            [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => Encoding::Utf16Be,
-            _ => Encoding::Utf8,
-        }
-    }
-}
-
 /// Decodes a text that arrives in pieces, which may end inside a character.
-#[derive(Debug, Default)]
 pub struct Decoder {
-    /// `None` until two bytes have arrived.
-    encoding: Option<Encoding>,
-    /// The bytes of a character that is not complete yet.
-    pending: Vec<u8>,
+    characters: encoding_rs::Decoder,
     previous: Option<char>,
-    ended_lines: u64,
+    line: u64,
+}
+
+impl Default for Decoder {
+    fn default() -> Decoder {
+        Decoder { characters: UTF_8.new_decoder(), previous: None, line: 1 }
+    }
 }
 
 impl Decoder {
-    /// Appends the complete characters of the next piece to `text`.
+    /// Appends the complete characters of the next piece to `text`. No piece may follow the last one.
     ///
     /// # Errors
     /// The bytes are no text. `text` has everything before the fault.
-    pub fn push(&mut self, piece: &[u8], text: &mut String) -> Result<(), TextError> {
-        self.pending.extend_from_slice(piece);
-        if self.encoding.is_none() && self.pending.len() < 2 {
-            return Ok(());
-        }
-        self.decode_pending(text)
-    }
+    pub fn push(&mut self, piece: &[u8], is_last: bool, text: &mut String) -> Result<(), TextError> {
+        let bytes_max = self.characters.max_utf8_buffer_length_without_replacement(piece.len());
+        let mut decoded =
+            String::with_capacity(bytes_max.expect("a piece is far smaller than the address space"));
+        let (result, _) = self.characters.decode_to_string_without_replacement(piece, &mut decoded, is_last);
 
-    /// Ends the text.
-    ///
-    /// # Errors
-    /// The text ends inside a character.
-    pub fn finish(&mut self, text: &mut String) -> Result<(), TextError> {
-        self.decode_pending(text)?;
-        if self.pending.is_empty() { Ok(()) } else { Err(self.invalid()) }
-    }
-
-    fn decode_pending(&mut self, text: &mut String) -> Result<(), TextError> {
-        let bytes = std::mem::take(&mut self.pending);
-        let used_bytes = match *self.encoding.get_or_insert(Encoding::of(&bytes)) {
-            Encoding::Utf8 => self.decode_utf8(&bytes, text)?,
-            Encoding::Utf16Le => self.decode_utf16(&bytes, u16::from_le_bytes, text)?,
-            Encoding::Utf16Be => self.decode_utf16(&bytes, u16::from_be_bytes, text)?,
-        };
-        self.pending = bytes[used_bytes..].to_vec();
-        Ok(())
-    }
-
-    fn decode_utf8(&mut self, bytes: &[u8], text: &mut String) -> Result<usize, TextError> {
-        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        valid.chars().try_for_each(|character| self.append(character, text))?;
-        match str::from_utf8(&bytes[valid.len()..]) {
-            Err(error) if error.error_len().is_some() => Err(self.invalid()),
-            _ => Ok(valid.len()),
-        }
-    }
-
-    fn decode_utf16(
-        &mut self,
-        bytes: &[u8],
-        unit: fn([u8; 2]) -> u16,
-        text: &mut String,
-    ) -> Result<usize, TextError> {
-        let (pairs, _) = bytes.as_chunks::<2>();
-        let ends_in_high_surrogate = pairs.last().is_some_and(|last| (0xd800..0xdc00).contains(&unit(*last)));
-        let complete = &pairs[..pairs.len() - usize::from(ends_in_high_surrogate)];
-        for character in char::decode_utf16(complete.iter().copied().map(unit)) {
-            let character = character.map_err(|_| self.invalid())?;
-            self.append(character, text)?;
-        }
-        Ok(2 * complete.len())
-    }
-
-    fn append(&mut self, character: char, text: &mut String) -> Result<(), TextError> {
-        match (self.previous, character) {
-            (_, '\0') => return Err(TextError::Nul { line: self.ended_lines + 1 }),
-            // Files that were joined with `cat` have a BOM at the start of a later line.
-            (None | Some('\r' | '\n' | BOM), BOM) | (Some('\r'), '\n') => {}
-            (_, '\r' | '\n') => {
-                text.push('\n');
-                self.ended_lines += 1;
+        for character in decoded.chars() {
+            match (self.previous.replace(character), character) {
+                (_, '\0') => return Err(TextError::Nul { line: self.line }),
+                // Files that were joined with `cat` have a BOM at the start of a later line.
+                (None | Some('\r' | '\n' | BOM), BOM) | (Some('\r'), '\n') => {}
+                (_, '\r' | '\n') => {
+                    text.push('\n');
+                    self.line += 1;
+                }
+                _ => text.push(character),
             }
-            _ => text.push(character),
         }
-        self.previous = Some(character);
-        Ok(())
-    }
 
-    fn invalid(&self) -> TextError {
-        let line = self.ended_lines + 1;
-        match self.encoding {
-            Some(Encoding::Utf16Le | Encoding::Utf16Be) => TextError::NotUtf16 { line },
-            Some(Encoding::Utf8) | None => TextError::NotUtf8 { line },
+        match result {
+            DecoderResult::InputEmpty => Ok(()),
+            DecoderResult::Malformed(..) => {
+                Err(TextError::Malformed { encoding: self.characters.encoding().name(), line: self.line })
+            }
+            DecoderResult::OutputFull => unreachable!("the buffer has the size of the worst case"),
         }
     }
 }
@@ -153,9 +87,8 @@ impl Decoder {
 /// # Errors
 /// The bytes are no text.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
-    let (mut decoder, mut text) = (Decoder::default(), String::new());
-    decoder.push(bytes, &mut text)?;
-    decoder.finish(&mut text)?;
+    let mut text = String::new();
+    Decoder::default().push(bytes, true, &mut text)?;
     Ok(text)
 }
 

@@ -178,7 +178,7 @@ fn duration(text: &str) -> Result<Duration, String> {
     match mq_notation::time::parse_duration(text) {
         Ok(Duration::ZERO) => Err("write more than nothing, e.g. 10s".to_owned()),
         Ok(duration) => Ok(duration),
-        Err(error) => Err(format!("{error}; write e.g. 10s or 2m")),
+        Err(error) => Err(error.to_string()),
     }
 }
 

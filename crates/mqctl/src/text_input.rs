@@ -9,8 +9,9 @@ use std::{
 };
 
 use anyhow::Context;
+use encoding_rs::{Encoding, UTF_8};
 use mq_client::ProducerRecord;
-use mq_types::text::{self, Decoder, Encoding, TextError};
+use mq_types::text::{self, Decoder, TextError};
 
 const UTF8_BOM: &[u8] = "\u{feff}".as_bytes();
 
@@ -58,10 +59,11 @@ impl<R: BufRead> BufRead for Decoded<R> {
             self.position = 0;
             let piece = self.input.fill_buf()?;
             let size_bytes = piece.len();
-            self.end = match size_bytes {
-                0 => Some(self.decoder.finish(&mut self.text)),
-                _ => self.decoder.push(piece, &mut self.text).err().map(Err),
-            };
+            let is_last = piece.is_empty();
+            let decoded = self.decoder.push(piece, is_last, &mut self.text);
+            if is_last || decoded.is_err() {
+                self.end = Some(decoded);
+            }
             self.input.consume(size_bytes);
         }
         Ok(&self.text.as_bytes()[self.position..])
@@ -94,16 +96,10 @@ pub enum Artifact {
 }
 
 impl Artifact {
-    /// What the first bytes of the input show.
+    /// What the byte order mark at the start of the input shows.
     pub fn at_start(start: &[u8]) -> Option<Artifact> {
-        let encoding = Encoding::of(start);
-        // One zero byte is too little to tell UTF-16 from binary records.
-        let is_sure = matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-            || start.get(2..).is_some_and(|rest| Encoding::of(rest) == encoding);
-        if encoding != Encoding::Utf8 && is_sure {
-            return Some(Artifact::Utf16);
-        }
-        start.starts_with(UTF8_BOM).then_some(Artifact::Bom)
+        let (encoding, _) = Encoding::for_bom(start)?;
+        Some(if encoding == UTF_8 { Artifact::Bom } else { Artifact::Utf16 })
     }
 
     /// What a record shows that was read from one line.

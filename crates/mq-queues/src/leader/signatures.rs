@@ -5,8 +5,8 @@ use super::context::TurnContext;
 use mq_model::Feature;
 use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
 use mq_model::queues::Token;
+use mq_types::sip_hash::sip_hash;
 use mq_types::{Level, Offset, planted};
-use std::hash::Hasher;
 
 /// Below this level, a token may be from a leader of an older version, which has not signed it.
 const SIGNED_TOKENS: Feature = Feature { name: "refusing made-up lock tokens", level: Level::NINTH };
@@ -26,18 +26,15 @@ impl TurnContext<'_> {
     }
 
     /// The key is the cluster's random seed, which it gets with its first user. Before that, everybody may do everything.
-    #[expect(deprecated, reason = "its successor takes no key, and may change between versions of Rust")]
     fn signature(&self, queue: u64, token: Token) -> u64 {
         let seed = &self.image.access.decoy_seed;
         let key = seed.first_chunk().map_or(0, |key| u128::from_le_bytes(*key));
-        let mut hasher = std::hash::SipHasher::new_with_keys(key as u64, (key >> 64) as u64);
-        for field in [self.quorum.0, queue, token.term, token.number, token.offset, token.attempts.into()] {
-            hasher.write(&field.to_le_bytes());
-        }
+        let fields = [self.quorum.0, queue, token.term, token.number, token.offset, token.attempts.into()];
+        let mut signed = fields.map(u64::to_le_bytes).concat();
         // After a cut, a late ack for a lost record would otherwise settle the new record with its offset.
         if self.image.has(UNIQUE_IDENTIFIERS) {
-            hasher.write(&self.image.lineage(self.quorum, Offset(token.offset)));
+            signed.extend(self.image.lineage(self.quorum, Offset(token.offset)));
         }
-        hasher.finish().max(1) // 0 stands for no secret
+        sip_hash(key, [signed]).max(1) // 0 stands for no secret
     }
 }

@@ -5,15 +5,14 @@ use mq_types::text::{Decoder, TextError, decode, decode_line};
 
 const CLEAN: &str = "anna\tgrün 🦀\n\nbob\t\n";
 
-/// The text with each kind of line end, in each encoding, with and without a BOM.
+/// The text with each kind of line end: in UTF-8 with and without a BOM, and in UTF-16 with one.
 fn saved_forms(clean: &str) -> Vec<Vec<u8>> {
-    let texts = ["\n", "\r\n", "\r"].map(|end| clean.replace('\n', end));
-    let texts = texts.into_iter().flat_map(|text| [format!("\u{feff}{text}"), text]);
     let encoded = |text: String| {
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(bytes));
-        [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), text.as_bytes().to_vec()]
+        let with_bom = format!("\u{feff}{text}");
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(with_bom.encode_utf16().flat_map(bytes));
+        [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), with_bom.as_bytes().to_vec(), text.into_bytes()]
     };
-    texts.flat_map(encoded).collect()
+    ["\n", "\r\n", "\r"].into_iter().flat_map(|end| encoded(clean.replace('\n', end))).collect()
 }
 
 #[test]
@@ -22,8 +21,8 @@ fn each_saved_form_gives_the_clean_text_in_pieces_of_any_size() {
         assert_eq!(decode(&bytes).as_deref(), Ok(CLEAN), "{bytes:?}");
         for size in 1..=5 {
             let (mut decoder, mut text) = (Decoder::default(), String::new());
-            bytes.chunks(size).for_each(|piece| decoder.push(piece, &mut text).unwrap());
-            decoder.finish(&mut text).unwrap();
+            bytes.chunks(size).for_each(|piece| decoder.push(piece, false, &mut text).unwrap());
+            decoder.push(&[], true, &mut text).unwrap();
             assert_eq!(text, CLEAN, "{bytes:?} in pieces of {size}");
         }
     }
@@ -38,12 +37,14 @@ fn a_bom_is_dropped_only_at_the_start_of_a_line() {
 
 #[test]
 fn bytes_that_are_no_text_are_refused_with_their_line() {
-    assert_eq!(decode(b"a\r\ngr\xfcn\r\n"), Err(TextError::NotUtf8 { line: 2 }));
-    assert_eq!(decode(b"ab\xc3"), Err(TextError::NotUtf8 { line: 1 }));
-    assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(TextError::NotUtf16 { line: 2 }));
-    assert_eq!(decode(b"\xff\xfe\x00\xdca\0"), Err(TextError::NotUtf16 { line: 1 }));
+    assert_eq!(decode(b"a\r\ngr\xfcn\r\n"), Err(TextError::Malformed { encoding: "UTF-8", line: 2 }));
+    assert_eq!(decode(b"ab\xc3"), Err(TextError::Malformed { encoding: "UTF-8", line: 1 }));
+    assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(TextError::Malformed { encoding: "UTF-16LE", line: 2 }));
+    assert_eq!(decode(b"\xff\xfe\x00\xdca\0"), Err(TextError::Malformed { encoding: "UTF-16LE", line: 1 }));
     assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(TextError::Nul { line: 1 }));
     assert_eq!(decode(b"ab\nc\0d\0"), Err(TextError::Nul { line: 2 }));
+    assert_eq!(decode(b"a\0b\0"), Err(TextError::Nul { line: 1 }), "UTF-16 without a BOM is not guessed");
+    assert_eq!(decode(b"\xff"), Err(TextError::Malformed { encoding: "UTF-8", line: 1 }));
 }
 
 #[test]

@@ -63,8 +63,8 @@ async fn plain_lines_stay_bytes_and_each_artifact_is_named_once() {
 
 #[test]
 fn binary_records_are_not_taken_for_utf16() {
-    assert_eq!(Artifact::at_start(b"o\0n\0e\0"), Some(Artifact::Utf16));
-    for start in [&b"\x08\0\x12\x03"[..], b"\0\0\0\0\x07", b"a\0", b"a", b""] {
+    assert_eq!(Artifact::at_start(&utf16("one")), Some(Artifact::Utf16));
+    for start in [&b"\x08\0\x12\x03"[..], b"\0\0\0\0\x07", b"o\0n\0e\0", b"a", b""] {
         assert_eq!(Artifact::at_start(start), None, "{start:?}");
     }
 }
