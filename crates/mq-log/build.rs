@@ -1,8 +1,8 @@
-//! Generates the messages of state files from `proto/mq/store/v1`.
+//! Generates the messages of state logs from `proto/mq/store/v1`.
 
 use std::{env, error::Error, path::PathBuf};
 
-const FILE: &str = "mq/store/v1/state_file.proto";
+const FILE: &str = "mq/store/v1/state_log.proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

@@ -6,7 +6,7 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 use protox::prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use std::{env, error::Error, fs, path::PathBuf};
 
-/// With their imports, these are all files but `state_file.proto`, which is `mq-log`'s.
+/// With their imports, these are all files but `state_log.proto`, which is `mq-log`'s.
 const FILES: [&str; 4] = [
     "mq/store/v1/backup.proto",
     "mq/store/v1/controller_requests.proto",

@@ -72,7 +72,8 @@ impl Budgets {
             objects: budget(OBJECTS_RESERVED_BYTES),
             in_flight: budget(IN_FLIGHT_RESERVED_BYTES),
             transactions: StateBudget::new(memory, TRANSACTION_LIMITS),
-            read_ahead: memory.budget(Purpose::ReadAhead, memory.limit().fit(usize::MAX, shares::READ_AHEAD)),
+            read_ahead: memory
+                .budget(Purpose::ReadAhead, memory.limit().fit(usize::MAX, shares::READ_AHEAD_DIVISOR)),
         }
     }
 

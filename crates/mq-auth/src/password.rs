@@ -29,8 +29,8 @@ const PASSWORD_BYTES_MAX: usize = 1_024;
 const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
 /// Further callers wait for their turn, and leave nothing behind if they give up.
 const QUEUED_JOBS_MAX: usize = 16;
-/// Logins wait in one of so many lanes, by their address. Each lane has one job in the queue.
-const LANES: usize = 64;
+/// Logins wait in one of so many stripes, by their address. Each stripe has one job in the queue.
+const STRIPES_COUNT: usize = 64;
 /// Under load a thread with this nice value gets about a third of what others get.
 const NICE_LEVEL: i32 = 5;
 
@@ -207,8 +207,8 @@ impl Hash {
 /// The thread that derives keys. It ends when this is dropped.
 pub(crate) struct Hasher {
     jobs: mpsc::Sender<Box<dyn FnOnce() + Send>>,
-    lanes: [Mutex<()>; LANES],
-    lane_hasher: RandomState,
+    stripes: [Mutex<()>; STRIPES_COUNT],
+    stripe_hasher: RandomState,
 }
 
 impl Hasher {
@@ -220,8 +220,8 @@ impl Hasher {
         })?;
         Ok(Hasher {
             jobs: sender,
-            lanes: std::array::from_fn(|_| Mutex::default()),
-            lane_hasher: RandomState::new(),
+            stripes: std::array::from_fn(|_| Mutex::default()),
+            stripe_hasher: RandomState::new(),
         })
     }
 
@@ -231,8 +231,8 @@ impl Hasher {
         client: IpAddr,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let lane = self.lane_hasher.hash_one(network_of(client)) as usize % LANES;
-        let _turn = self.lanes[lane].lock().await;
+        let stripe = self.stripe_hasher.hash_one(network_of(client)) as usize % STRIPES_COUNT;
+        let _turn = self.stripes[stripe].lock().await;
         self.run(job).await
     }
 

@@ -49,7 +49,7 @@ impl Mailboxes {
     pub(crate) fn new(memory: MemoryLimit) -> Mailboxes {
         Mailboxes {
             state: Mutex::default(),
-            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::DIRECT_REPLIES),
+            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::DIRECT_REPLIES_DIVISOR),
         }
     }
 

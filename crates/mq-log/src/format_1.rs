@@ -8,7 +8,7 @@
 //! * Files that wait to be deleted were in `trash/`, and are now in `deleting/`. (Deleted topics that can be restored
 //!   are in neither: their replicas stay in `quorums/`.)
 //!
-//! No frame moves, so state files and indexes stay valid. Each segment is copied with new checksums, synced, and renamed
+//! No frame moves, so state logs and indexes stay valid. Each segment is copied with new checksums, synced, and renamed
 //! over the old one. A crash leaves every segment whole in one of the two formats, and the file `converting` makes the
 //! next start do the rest. The programs of format 1 refuse a directory in which a log has a converted segment.
 
@@ -38,7 +38,7 @@ const TRASH: &str = "trash";
 const COPY_ENDING: &str = ".new";
 /// How many bytes are converted at once.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The free space that is needed besides the copies, for state files and the file system's own records.
+/// The free space that is needed besides the copies, for state logs and the file system's own records.
 const SPARE_BYTES: u64 = 1 << 20;
 /// The beginning of a data frame that its checksum covers in format 2.
 const COVERED_BYTES: usize = HEADER_BYTES + batch::HEADER_BYTES;
@@ -93,7 +93,7 @@ pub fn open<D: Disk>(
 ) -> Result<Vec<OpenedShard<D>>, ConvertError> {
     if !exists(disk, MARKER)? {
         match crate::open(disk.clone(), options.clone()) {
-            // Corrupt state files are found before any segment is read, and their repair needs converted segments.
+            // Corrupt state logs are found before any segment is read, and their repair needs converted segments.
             Err(OpenError::OlderFormat { .. } | OpenError::StateUnknown { .. }) => {}
             opened => return Ok(opened?),
         }

@@ -16,7 +16,7 @@ pub struct Options {
     pub preallocate_step_bytes: u64,
     /// The distance between two points of the sparse index.
     pub index_interval_bytes: u64,
-    /// The size above which a shard's state file is replaced by one that holds only the newest records.
+    /// The size above which a shard's state log is replaced by one that holds only the newest records.
     pub state_log_size_bytes_max: u64,
     /// How many of the bytes written last stay in the page cache, for each shard; 0: the kernel decides alone.
     pub cached_tail_bytes_max: u64,

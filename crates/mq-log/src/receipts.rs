@@ -1,4 +1,4 @@
-//! A shard's receipts, which say how much of its journal, its state file and its newest segments has been synced.
+//! A shard's receipts, which say how much of its journal, its state log and its newest segments has been synced.
 //!
 //! A file that has lost its end, or was replaced by an older copy, looks like one that was never written further. Only
 //! another file can tell the difference. So a round writes receipts after its syncs, and before it is acknowledged.
@@ -10,8 +10,8 @@
 //! The file has slots of 64 bytes, which are overwritten in place: five u64, little endian, their crc32, and zeros.
 //!
 //! ```text
-//! slot 0   set of state files · generation · synced bytes of the state file · salt of the journal · its synced pages
-//! others   set of state files · quorum · replica · segment number · synced index
+//! slot 0   set of state logs · generation · synced bytes of the state log · salt of the journal · its synced pages
+//! others   set of state logs · quorum · replica · segment number · synced index
 //! ```
 
 use crate::damage::bad_blocks;
@@ -128,7 +128,7 @@ fn write_slot<F: DiskFile>(file: &F, slot: usize, fields: [u64; 5]) -> io::Resul
 #[derive(Debug, Default)]
 pub(crate) struct FoundReceipts {
     pub(crate) shard: ShardReceipt,
-    /// Each with its set of state files.
+    /// Each with its set of state logs.
     pub(crate) logs: Vec<(u64, SyncedIndex)>,
 }
 

@@ -1,7 +1,7 @@
 //! Recovery: opening a data directory, after a clean stop or a crash.
 //!
 //!  1. `prepare` creates missing directories, makes their names durable, and lists the replicas' directories.
-//!  2. `state_recovery::read` syncs and reads the state files. The newest complete set gives each replica's state
+//!  2. `state_recovery::read` syncs and reads the state logs. The newest complete set gives each replica's state
 //!     record and synced index. A replica for which these are not certain is lost. If it may be the only copy of
 //!     its log, the directory is not opened. Then `journal::Redo` gives the segments what a crash has left in journals.
 //!
@@ -22,12 +22,12 @@
 //!
 //! Then, for the whole directory:
 //!
-//!  8. `write_state` writes all state records into a new set of state files, and syncs it. From now on this set counts.
-//!  9. `clean_up` removes the journals, the old state files, and what no record lists.
+//!  8. `write_state` writes all state records into a new set of state logs, and syncs it. From now on this set counts.
+//!  9. `clean_up` removes the journals, the old state logs, and what no record lists.
 //!     Whatever is damaged, or no crash explains (`leftovers`), goes to the quarantine instead.
 //! 10. `assemble` builds one store for each shard.
 //!
-//! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state files
+//! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state logs
 //! stay until then.
 
 mod clean_up;
@@ -46,7 +46,7 @@ use crate::Options;
 use crate::disk::Disk;
 use crate::format::paths;
 use crate::format::salts::Salts;
-use crate::format::state_record::{StateBlock, StateFileSet};
+use crate::format::state_record::{StateBlock, StateLogSet};
 use crate::journal::{JournalDamage, JournalUse, Redo};
 use crate::log::closed_log::OpenLogs;
 use crate::quarantine::KeptFile;
@@ -89,7 +89,7 @@ pub struct OpenedShard<D: Disk> {
 /// Why a data directory could not be opened. Nothing was served from it.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// A block is corrupt in both copies of a state file, and the broker may hold the only copy of a log.
+    /// A block is corrupt in both copies of a state log, and the broker may hold the only copy of a log.
     #[error(
         "this broker's Raft state is lost: {} and {} are both corrupt at byte {position}. The broker must not start from \
          them. Run `mqctl log repair`. Only if other brokers serve all its partitions, you can instead move the data \
@@ -102,9 +102,9 @@ pub enum OpenError {
         /// The position at which both are corrupt.
         position: u64,
     },
-    /// There are replicas, but no complete set of state files.
+    /// There are replicas, but no complete set of state logs.
     #[error(
-        "{} holds {replicas} replicas but {} has no complete set of state files. The broker must not start without \
+        "{} holds {replicas} replicas but {} has no complete set of state logs. The broker must not start without \
          them. Put the directory back. Only if other brokers serve all its partitions, you can instead move the data \
          directory away, keep it, and start again. As a last resort, `mqctl log dump DIR --records` prints its \
          records for a new cluster",
@@ -113,14 +113,14 @@ pub enum OpenError {
     StateMissing {
         /// The directory of the replicas.
         quorums: PathBuf,
-        /// The directory that should hold the state files.
+        /// The directory that should hold the state logs.
         state: PathBuf,
         /// How many replicas there are.
         replicas: usize,
     },
-    /// The state files list two replicas of one quorum, which no broker ever writes.
+    /// The state logs list two replicas of one quorum, which no broker ever writes.
     #[error(
-        "the state files say that replicas {} and {} of quorum {quorum} both live here, and a broker never has two of \
+        "the state logs say that replicas {} and {} of quorum {quorum} both live here, and a broker never has two of \
          one quorum. The broker must not start from them. Keep the data directory. If other brokers serve all its \
          partitions, move it away and start again",
         .replicas[0], .replicas[1]
@@ -204,7 +204,7 @@ pub(crate) fn prepare<D: Disk>(disk: &D) -> Result<BTreeSet<(QuorumId, ReplicaId
     replica_directories(disk)
 }
 
-/// Recovery steps 3 to 10, after the state files were read. `approved_cuts` has the lost replicas that the operator
+/// Recovery steps 3 to 10, after the state logs were read. `approved_cuts` has the lost replicas that the operator
 /// agreed to cut, each with the last index that stays.
 pub(crate) fn open_state<D: Disk>(
     disk: D,
@@ -291,7 +291,7 @@ pub(crate) fn replica_directories<D: Disk>(disk: &D) -> Result<BTreeSet<(QuorumI
         .collect())
 }
 
-/// Recovery step 8: writes every record into a new set of state files, one for each shard, and makes the set durable.
+/// Recovery step 8: writes every record into a new set of state logs, one for each shard, and makes the set durable.
 fn write_state<D: Disk>(
     disk: &D,
     replicas: &Reopened<D>,
@@ -299,7 +299,7 @@ fn write_state<D: Disk>(
     set: u64,
     generation: u64,
 ) -> Result<Vec<StateLog<D::File>>, OpenError> {
-    let file_set = Some(StateFileSet { shards: options.shards, number: set });
+    let file_set = Some(StateLogSet { shards: options.shards, number: set });
     let mut blocks: Vec<StateBlock> =
         (0..options.shards).map(|_| StateBlock { file_set, ..StateBlock::default() }).collect();
     for reopened in replicas.values() {

@@ -4,7 +4,7 @@
 
 use crate::format::paths;
 use crate::format::salts::Salts;
-use crate::format::state_record::{ReplicaState, StateBlock, StateFileSet, SyncedIndex};
+use crate::format::state_record::{ReplicaState, StateBlock, StateLogSet, SyncedIndex};
 use crate::journal::{Journal, JournalUse};
 use crate::log::closed_log::{LogSlot, OpenLogs};
 use crate::read::durable_log::DurableLog;
@@ -31,12 +31,12 @@ pub struct ShardStore<D: Disk> {
     pub(crate) options: Arc<Options>,
     pub(crate) salts: Salts,
     pub(crate) state_log: StateLog<D::File>,
-    /// The number of the set of state files that was written when the data directory was opened.
+    /// The number of the set of state logs that was written when the data directory was opened.
     pub(crate) state_set: u64,
     /// Boxed, because the nodes of a tree that grows at its end stay half empty.
     pub(crate) replicas: BTreeMap<QuorumId, Box<Replica<D>>>,
     pub(crate) open_logs: OpenLogs,
-    /// Replicas whose synced index or commit index has grown since the state file last got it (see [`SyncedIndex`]).
+    /// Replicas whose synced index or commit index has grown since the state log last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
     /// Replicas whose newest index points may be in memory only.
     pub(crate) unindexed: BTreeSet<QuorumId>,
@@ -63,12 +63,12 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) log: LogSlot<D>,
     /// The log as readers see it.
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
-    /// The synced index that the state file last got.
+    /// The synced index that the state log last got.
     pub(crate) recorded_synced: Option<SyncedIndex>,
 }
 
 impl<D: Disk> Replica<D> {
-    /// The synced index, if it has changed since the state file last got it. The caller must write it there.
+    /// The synced index, if it has changed since the state log last got it. The caller must write it there.
     fn take_synced_index(&mut self) -> Option<SyncedIndex> {
         let synced_index = self.synced_index()?;
         (self.recorded_synced.replace(synced_index) != Some(synced_index)).then_some(synced_index)
@@ -283,7 +283,7 @@ impl<D: Disk> ShardStore<D> {
         })
     }
 
-    /// Writes the synced indexes of these quorums to the state file, without a sync. False: the disk is full.
+    /// Writes the synced indexes of these quorums to the state log, without a sync. False: the disk is full.
     pub(crate) fn record_synced_indexes(&mut self, mut quorums: Vec<QuorumId>) -> Result<bool, PersistError> {
         quorums.retain(|quorum| self.unrecorded_synced.contains(quorum));
         if quorums.is_empty() {
@@ -353,7 +353,7 @@ impl<D: Disk> ShardStore<D> {
         found.unwrap_or_else(|| panic!("replica {} of quorum {} is not here", write.replica, write.quorum))
     }
 
-    /// The synced indexes that the state file does not have yet. The caller must write them there.
+    /// The synced indexes that the state log does not have yet. The caller must write them there.
     pub(crate) fn take_synced_indexes(&mut self) -> Vec<SyncedIndex> {
         let mut due = Vec::new();
         for quorum in std::mem::take(&mut self.unrecorded_synced) {
@@ -362,13 +362,13 @@ impl<D: Disk> ShardStore<D> {
         due
     }
 
-    /// Replaces a state file that has grown too large by a new one that holds only the newest records. The old file
+    /// Replaces a state log that has grown too large by a new one that holds only the newest records. The old file
     /// is deleted once the new one is durable. If a full disk has no room for a new file, the old one keeps growing.
     pub(crate) fn shrink_state_log(&mut self) -> Result<(), PersistError> {
         if !self.state_log.is_overgrown(self.options.state_log_size_bytes_max) {
             return Ok(());
         }
-        let file_set = StateFileSet { shards: self.options.shards, number: self.state_set };
+        let file_set = StateLogSet { shards: self.options.shards, number: self.state_set };
         let journal = self.journal.open().map(Journal::mark);
         let mut block = StateBlock { file_set: Some(file_set), journal, ..StateBlock::default() };
         for replica in self.replicas.values() {
@@ -383,7 +383,7 @@ impl<D: Disk> ShardStore<D> {
         };
         match new.ensure_room(block.encoded_bytes()) {
             Err(error) if is_full(&error.source) => {
-                return self.remove_state_files(&new);
+                return self.remove_state_log(&new);
             }
             other => other?,
         }
@@ -391,11 +391,11 @@ impl<D: Disk> ShardStore<D> {
         self.disk.sync_dir(&dir).map_err(failed("sync", &dir))?;
         let old = std::mem::replace(&mut self.state_log, new);
         self.take_synced_indexes(); // the new file has all of them
-        self.remove_state_files(&old)?;
+        self.remove_state_log(&old)?;
         self.disk.sync_dir(&dir).map_err(failed("sync", &dir))
     }
 
-    fn remove_state_files(&self, log: &StateLog<D::File>) -> Result<(), PersistError> {
+    fn remove_state_log(&self, log: &StateLog<D::File>) -> Result<(), PersistError> {
         log.paths().iter().try_for_each(|path| self.disk.unlink(path).map_err(failed("remove", path)))
     }
 }

@@ -1,4 +1,4 @@
-//! A shard's state file, in two copies. Blocks of state records and synced indexes are appended to both.
+//! A shard's state log, in two copies. Blocks of state records and synced indexes are appended to both.
 //!
 //! A block, little endian:
 //!
@@ -22,7 +22,7 @@
 use crate::disk::{Disk, DiskFile};
 use crate::format::frame::{read_u32, read_u64};
 use crate::format::paths;
-use crate::format::state_record::{ReplicaState, StateBlock, StateFileSet};
+use crate::format::state_record::{ReplicaState, StateBlock, StateLogSet};
 use crate::recovery::torn_write;
 use crate::write::allocate::is_full;
 use mq_types::{QuorumId, ReplicaId, ShardId};
@@ -43,7 +43,7 @@ const ALLOCATE_STEP_BYTES: u64 = 256 << 10;
 /// At how many places the two corrupt copies of a block are joined, in search of a valid one.
 const SPLICES_MAX: usize = 64;
 
-/// A failed operation on a state file.
+/// A failed operation on a state log.
 #[derive(Debug)]
 pub(crate) struct StateIoError {
     pub(crate) action: &'static str,
@@ -51,7 +51,7 @@ pub(crate) struct StateIoError {
     pub(crate) source: io::Error,
 }
 
-/// The two copies of a shard's state file, open for appending.
+/// The two copies of a shard's state log, open for appending.
 #[derive(Debug)]
 pub(crate) struct StateLog<F> {
     shard: ShardId,
@@ -71,7 +71,7 @@ impl<F: DiskFile> StateLog<F> {
         shard: ShardId,
         generation: u64,
     ) -> Result<StateLog<F>, StateIoError> {
-        let paths = paths::state_files(shard, generation);
+        let paths = paths::state_log_copies(shard, generation);
         let create = |at: usize| {
             disk.create(&paths[at]).map_err(|source| StateIoError {
                 action: "create",
@@ -222,7 +222,7 @@ fn checksum(shard: ShardId, generation: u64, header: &[u8], payload: &[u8]) -> u
     hasher.finalize()
 }
 
-/// The contents of a state file, read from its two copies. Either may be corrupt in places.
+/// The contents of a state log, read from its two copies. Either may be corrupt in places.
 #[derive(Debug, Default)]
 pub(crate) struct StateContent {
     /// The valid blocks, without their records.
@@ -249,11 +249,11 @@ impl StateContent {
     }
 }
 
-/// Why a state file cannot be read.
+/// Why a state log cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StateReadError {
     /// Both copies are corrupt at this position, where no crash has torn them.
-    Unknown { position: u64, file_set: Option<StateFileSet> },
+    Unknown { position: u64, file_set: Option<StateLogSet> },
     /// A newer mq wrote a block, in this version of the format.
     Newer { version: u16 },
 }
@@ -354,7 +354,7 @@ fn stored_end(copy: &[u8], at: usize) -> Option<usize> {
     Some(at + HEADER_BYTES + read_u32(header, 8) as usize)
 }
 
-/// The readable blocks of a state file that is corrupt in both copies at the same position.
+/// The readable blocks of a state log that is corrupt in both copies at the same position.
 #[derive(Debug, Default)]
 pub(crate) struct Salvage {
     /// Every valid block, in order.

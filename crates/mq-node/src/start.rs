@@ -182,15 +182,16 @@ fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
 fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let data_dir = DataDir::open(&options.data_dir, &Meta::fresh(options.broker_id))?;
     let roster = data_dir.read_roster()?;
-    let files_max = options.limits.memory.fit(options.limits.log_files_open_max, shares::OPEN_LOG_FILE);
+    let files_max =
+        options.limits.memory.fit(options.limits.log_files_open_max, shares::BYTES_PER_OPEN_LOG_FILE);
     let disk = OsDisk::with_open_files_max(data_dir.path(), files_max)
         .allow_syncfs(options.syncfs)
-        .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, shares::SYNC_THREAD));
+        .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, shares::BYTES_PER_SYNC_THREAD));
     let defaults = mq_log::Options::new(options.shards, rand::random());
-    let state_file_bytes =
-        options.limits.memory.fit(defaults.state_log_size_bytes_max as usize, shares::STATE_FILE);
+    let state_log_bytes =
+        options.limits.memory.fit(defaults.state_log_size_bytes_max as usize, shares::STATE_LOG_DIVISOR);
     let log = mq_log::Options {
-        state_log_size_bytes_max: state_file_bytes as u64,
+        state_log_size_bytes_max: state_log_bytes as u64,
         shard_rule: ShardRule::at(roster.cluster_level.unwrap_or_default()),
         segment_size_bytes_max: options.segment_size_bytes_max,
         preallocate_step_bytes: options.preallocate_step_bytes,
@@ -413,7 +414,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         delivery_bound_ahead_count: 4_096,
-        queue_lookahead_records_max: memory.fit(LOOKAHEAD_RECORDS_MAX, shares::LOOKAHEAD_RECORD),
+        queue_lookahead_records_max: memory.fit(LOOKAHEAD_RECORDS_MAX, shares::BYTES_PER_LOOKAHEAD_RECORD),
         queue_state_bytes_max: options.limits.queue_state_bytes_max,
         state_limits: memory.state_limits(),
         object_bytes: options.store.object_bytes,
@@ -425,8 +426,8 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
 fn catch_up_limits(memory: MemoryLimit) -> mq_engine::CatchUpLimits {
     let usual = mq_engine::CatchUpLimits::default();
     mq_engine::CatchUpLimits {
-        cached_bytes_max: memory.fit(usual.cached_bytes_max, shares::CATCH_UP),
-        window_bytes_max: memory.fit(usual.window_bytes_max, shares::CATCH_UP),
+        cached_bytes_max: memory.fit(usual.cached_bytes_max, shares::CATCH_UP_DIVISOR),
+        window_bytes_max: memory.fit(usual.window_bytes_max, shares::CATCH_UP_DIVISOR),
     }
 }
 

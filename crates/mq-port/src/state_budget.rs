@@ -4,7 +4,7 @@
 //! connection has an *account*. The first bytes of an account are reserved for it, so that a few greedy clients do not
 //! fail all modest ones. Beyond that, the accounts of a user have one [share](mq_broker::shares) together.
 
-use mq_broker::memory::shares::{CLIENT_STATE_OF_POOL, CONNECTION_RESERVE};
+use mq_broker::memory::shares::{CLIENT_STATE_OF_POOL_DIVISOR, CONNECTION_RESERVE_DIVISOR};
 use mq_broker::memory::{MemoryPool, Permit, Purpose};
 use mq_broker::shares::{Warning, is_near, room};
 use parking_lot::Mutex;
@@ -88,10 +88,10 @@ impl StateBudget {
         assert!(reserved_bytes <= share_bytes, "a reserve of {reserved_bytes} in a share of {share_bytes}");
 
         let reserved_bytes_max =
-            memory.limit().fit(usize::MAX, CONNECTION_RESERVE).max(LOWERED_RESERVE_BYTES_MIN);
+            memory.limit().fit(usize::MAX, CONNECTION_RESERVE_DIVISOR).max(LOWERED_RESERVE_BYTES_MIN);
         limits.reserved_bytes = reserved_bytes.min(reserved_bytes_max);
 
-        let allowed_bytes = memory.limit().pool_bytes() / CLIENT_STATE_OF_POOL;
+        let allowed_bytes = memory.limit().pool_bytes() / CLIENT_STATE_OF_POOL_DIVISOR;
         let is_lowered = allowed_bytes < limits.bytes_max;
         if is_lowered {
             limits.bytes_max = allowed_bytes;

@@ -36,7 +36,7 @@ pub(crate) struct BitFlips {
 /// One flipped bit.
 #[derive(Clone, Debug)]
 struct Flip {
-    /// `None`: the bit is in a state file, which belongs to a whole shard.
+    /// `None`: the bit is in a state log, which belongs to a whole shard.
     of: Option<(QuorumId, ReplicaId)>,
     file: PathBuf,
     bit: u64,
@@ -275,9 +275,9 @@ impl BitFlips {
         true
     }
 
-    /// Flips a bit in one copy of a state file, in a block that is good in the other copy. False: there is none.
+    /// Flips a bit in one copy of a state log, in a block that is good in the other copy. False: there is none.
     pub(crate) fn flip_state(&mut self, disk: &MemDisk, random: &mut Random) -> bool {
-        let files = stored_files::state_files(disk);
+        let files = stored_files::state_logs(disk);
         if files.is_empty() {
             return false;
         }
@@ -320,7 +320,7 @@ impl BitFlips {
         self.flips.iter().filter(move |flip| flip.file == file)
     }
 
-    /// The contents of a segment or a state file before any bit flipped. Their names are never used again.
+    /// The contents of a segment or a state log before any bit flipped. Their names are never used again.
     fn as_written(&self, disk: &MemDisk, file: &Path) -> Vec<u8> {
         let mut bytes = disk.bytes(file).expect("the directory has just listed this file");
         for flip in self.in_file(file) {

@@ -63,7 +63,7 @@ pub(crate) struct Broker {
     pub(crate) deferred: Vec<Event>,
     /// A fault to inject after this many more effects.
     pub(crate) effect_fault: Option<(u64, EffectFault)>,
-    /// The process is to stop within the next round that writes both a log and the state file of one replica.
+    /// The process is to stop within the next round that writes both a log and the state log of one replica.
     pub(crate) stops_in_mixed_round: bool,
     pub(crate) has_lost_disk: bool,
     /// Whether this broker may create the cluster: true of the first broker until a cluster exists.

@@ -37,7 +37,7 @@ pub enum FaultKind {
     DiskSlow,
     /// A disk hangs: it completes nothing for a while.
     DiskHung,
-    /// A few bits of a log, a snapshot or a state file flip.
+    /// A few bits of a log, a snapshot or a state log flip.
     BitFlip,
     /// A few reads fail.
     ReadError,

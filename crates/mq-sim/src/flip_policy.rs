@@ -96,7 +96,7 @@ pub(crate) fn corruption(brokers: &[Broker], quorum: QuorumId, replica: ReplicaI
     }
 }
 
-/// Flips bits in a state file of the broker, or in one of its replicas and perhaps in the other replicas of that
+/// Flips bits in a state log of the broker, or in one of its replicas and perhaps in the other replicas of that
 /// quorum, or plans damage to its journal. False: no bit may flip now.
 pub(crate) fn flip_bits(
     broker: BrokerIndex,
@@ -119,8 +119,8 @@ pub(crate) fn flip_bits(
     if random.one_in(8) {
         let has_flipped = brokers[broker].disk.bit_flips.flip_state(&mem, random);
         if has_flipped {
-            sometimes!("a bit of a state file flipped");
-            context.step(&[103, broker as u64], || format!("b{}: a bit of a state file flips", broker + 1));
+            sometimes!("a bit of a state log flipped");
+            context.step(&[103, broker as u64], || format!("b{}: a bit of a state log flips", broker + 1));
         }
         return has_flipped;
     }

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
 pub const ALL: [&str; 150] = [
     "a bit of a journal flipped",
-    "a bit of a state file flipped",
+    "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
     "a broker crashed while it recovered",

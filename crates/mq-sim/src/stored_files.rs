@@ -86,8 +86,8 @@ pub(crate) fn snapshot(disk: &MemDisk, of: (QuorumId, ReplicaId)) -> Option<(u64
     disk.names(&dir).ok()?.iter().filter_map(parse).max()
 }
 
-/// Both copies of the state files of all shards.
-pub(crate) fn state_files(disk: &MemDisk) -> Vec<PathBuf> {
+/// Both copies of the state logs of all shards.
+pub(crate) fn state_logs(disk: &MemDisk) -> Vec<PathBuf> {
     files_of_shards(disk).filter(|file| !is_journal(file) && !file.ends_with("receipts")).collect()
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn frames(bytes: &[u8]) -> Vec<Frame> {
     frames
 }
 
-/// Where the blocks of a state file lie, in bytes.
+/// Where the blocks of a state log lie, in bytes.
 pub(crate) fn state_blocks(bytes: &[u8]) -> Vec<Range<u64>> {
     let mut blocks = Vec::new();
     let mut at = 0;

@@ -52,7 +52,7 @@ fn purge_delay_ms(limit: MemoryLimit) -> Option<u16> {
 /// The number of threads for a runtime, if the limit allows fewer than one per processor.
 pub(crate) fn threads_max(limit: MemoryLimit) -> Option<usize> {
     let processors_count = std::thread::available_parallelism().map_or(1, usize::from);
-    let count = limit.fit(processors_count, shares::RUNTIME_THREAD);
+    let count = limit.fit(processors_count, shares::BYTES_PER_RUNTIME_THREAD);
     (count < processors_count).then_some(count)
 }
 
@@ -85,23 +85,23 @@ pub(crate) fn fit_defaults(mut config: Config, is_set: &dyn Fn(&str) -> bool) ->
         };
     }
 
-    fit!(log.journal_bytes, shares::JOURNAL);
-    fit!(compaction.key_map_bytes, shares::KEY_MAP);
-    fit!(store.object_bytes, shares::OBJECT);
-    fit!(groups.state_bytes_max, shares::GROUP_STATE);
-    fit!(groups.idempotency_bytes_max, shares::IDEMPOTENCY_KEYS);
-    fit!(limits.queue_state_bytes_max, shares::QUEUE_STATE);
-    fit!(limits.cluster_partitions_max, shares::PARTITION);
-    fit!(limits.connections_max, shares::CONNECTION);
-    fit!(limits.calls_max, shares::CALL);
-    fit!(limits.followed_partitions_max, shares::FOLLOWED_PARTITION);
+    fit!(log.journal_bytes, shares::JOURNAL_DIVISOR);
+    fit!(compaction.key_map_bytes, shares::KEY_MAP_DIVISOR);
+    fit!(store.object_bytes, shares::OBJECT_DIVISOR);
+    fit!(groups.state_bytes_max, shares::GROUP_STATE_DIVISOR);
+    fit!(groups.idempotency_bytes_max, shares::IDEMPOTENCY_KEYS_DIVISOR);
+    fit!(limits.queue_state_bytes_max, shares::QUEUE_STATE_DIVISOR);
+    fit!(limits.cluster_partitions_max, shares::BYTES_PER_PARTITION);
+    fit!(limits.connections_max, shares::BYTES_PER_CONNECTION);
+    fit!(limits.calls_max, shares::BYTES_PER_CALL);
+    fit!(limits.followed_partitions_max, shares::BYTES_PER_FOLLOWED_PARTITION);
     config
 }
 
 /// How many partitions all queues together may have.
 pub(crate) fn queue_partitions_max(config: &Config) -> u32 {
     match config.limits.queue_partitions_max {
-        0 => limit(config).fit(u32::MAX as usize, shares::QUEUE_PARTITION) as u32,
+        0 => limit(config).fit(u32::MAX as usize, shares::BYTES_PER_QUEUE_PARTITION) as u32,
         configured => configured,
     }
 }
@@ -122,13 +122,14 @@ pub(crate) fn windows_cap_bytes(config: &Config) -> usize {
     if config.limits.windows_bytes_max > 0 {
         cap_bytes
     } else {
-        limit(config).fit(cap_bytes, shares::POOL_BUDGET)
+        limit(config).fit(cap_bytes, shares::POOL_BUDGET_DIVISOR)
     }
 }
 
 fn default_cap_bytes(memory_bytes: u64) -> u64 {
-    let usual_bytes = (memory_bytes / shares::POOL_BUDGET as u64).clamp(SMALLEST_CAP_BYTES, USUAL_CAP_BYTES);
-    usual_bytes.max(memory_bytes / shares::LARGE_POOL_BUDGET as u64)
+    let usual_bytes =
+        (memory_bytes / shares::POOL_BUDGET_DIVISOR as u64).clamp(SMALLEST_CAP_BYTES, USUAL_CAP_BYTES);
+    usual_bytes.max(memory_bytes / shares::LARGE_POOL_BUDGET_DIVISOR as u64)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ const EVERYTHING: &str = "Cargo.toml";
 const INPUTS: [(&str, &str); 5] = [
     ("proto/mq/v1", "mq-proto"),
     ("proto/mq/peer", "mq-peer"),
-    ("proto/mq/store/v1/state_file.proto", "mq-log"),
+    ("proto/mq/store/v1/state_log.proto", "mq-log"),
     ("proto/mq/store", "mq-model"),
     ("deploy", "mqd"),
 ];

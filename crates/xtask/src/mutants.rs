@@ -70,7 +70,7 @@ const MUTANTS: [Mutant; 8] = [
         name: "no_state_sync",
         detectors: &[
             (&POWER_CUTS, "quorum 1024 is not there"),
-            (&CRASH_STATES, "has no complete set of state files"),
+            (&CRASH_STATES, "has no complete set of state logs"),
         ],
     },
 ];

@@ -1,7 +1,7 @@
-//! Damaged state files above undamaged logs.
+//! Damaged state logs above undamaged logs.
 //!
 //! The first byte of an input chooses between two checks. In one, either copy is randomly damaged. The result must be
-//! the state before, an older state that no later block contradicts, or a refusal. In the other, state files are built
+//! the state before, an older state that no later block contradicts, or a refusal. In the other, state logs are built
 //! from payloads in the input, with valid headers and checksums. They may say anything, and must cause no panic.
 
 use crate::damage::damage;
@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 
 /// Steps of damage to the files.
 const STEPS_MAX: usize = 24;
-/// Blocks in a state file that is built from an input.
+/// Blocks in a state log that is built from an input.
 const BATCHES_MAX: usize = 12;
 /// The size of a block's header, in bytes. The layout is drawn in the documentation of `mq_log`'s state log.
 const HEADER_BYTES: usize = 24;
@@ -86,7 +86,7 @@ impl Directory {
     }
 }
 
-/// Checks what holds for any content of the state files.
+/// Checks what holds for any content of the state logs.
 pub fn check(data: &[u8]) {
     let mut input = Input::new(data);
     match input.u8() % 2 {
@@ -169,7 +169,7 @@ fn state_after(directory: &Directory, end: usize) -> Vec<RecoveredReplica> {
     opened.into_iter().flat_map(|shard| shard.recovered).collect()
 }
 
-/// Checks state files with any content and valid checksums.
+/// Checks state logs with any content and valid checksums.
 fn check_claims(mut input: Input<'_>, seed: u64) {
     let disk = directory().disk.fork();
     let more_shards = input.u8() % 4 == 3;

@@ -150,8 +150,8 @@ impl Publisher {
             blocked_count: AtomicUsize::new(0),
             lacks_memory: AtomicBool::new(false),
             waiting_bytes: AtomicUsize::new(0),
-            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::PUBLISHED),
-            reserve_bytes: memory.fit(RESERVE_BYTES, shares::DEAD_LETTERS),
+            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::PUBLISHED_DIVISOR),
+            reserve_bytes: memory.fit(RESERVE_BYTES, shares::DEAD_LETTERS_DIVISOR),
             batch_ended: tokio::sync::Notify::new(),
         }
     }

@@ -16,7 +16,7 @@ use crate::BrokerSession;
 use crate::api::Error;
 use feed::Feed;
 use futures::future::join_all;
-use held_locks::LockShare;
+use held_locks::ConsumerLocks;
 use mq_model::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
 use mq_node::NO_LEADER;
 use mq_queues::client::consumer::{AckResult, Consumer};
@@ -64,7 +64,7 @@ struct State {
     /// Whether a session outlives the consumer.
     is_resumable: bool,
     /// `None` if memory is ample.
-    lock_share: Option<LockShare>,
+    consumer_locks: Option<ConsumerLocks>,
 }
 
 impl State {
@@ -87,8 +87,8 @@ impl State {
     }
 
     fn count_locks(&mut self) {
-        if let Some(share) = &mut self.lock_share {
-            share.set(self.consumer.used_count());
+        if let Some(locks) = &mut self.consumer_locks {
+            locks.set(self.consumer.used_count());
         }
     }
 
@@ -118,7 +118,7 @@ impl Subscription {
             shared_credit: shared_credit.clone(),
             feeds: BTreeMap::new(),
             pulled: VecDeque::new(),
-            lock_share: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
+            consumer_locks: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
         };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {

@@ -100,7 +100,7 @@ async fn requests_without_a_timeout_of_their_own_have_the_brokers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_shard_has_state_files_of_its_own() {
+async fn each_shard_has_state_logs_of_its_own() {
     let broker = start_with(&|options| options.shards = 3).await;
     let stopped = broker.stop().await;
     let shards = std::fs::read_dir(stopped.files().join("state")).expect("it is there");

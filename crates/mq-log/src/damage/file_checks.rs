@@ -19,7 +19,7 @@ const INTERVAL_MS: u64 = 5_000;
 /// Which files of a store were found in the current interval.
 #[derive(Debug, Default)]
 pub struct FileChecks {
-    /// When the state files were found, which begins an interval.
+    /// When the state logs were found, which begins an interval.
     began_at_ms: Option<u64>,
     /// The quorums whose segments were found since.
     checked: BTreeSet<QuorumId>,
@@ -29,7 +29,7 @@ impl FileChecks {
     /// To be called before a round with these writes.
     ///
     /// # Errors
-    /// A state file, the journal, or a segment of a log to be written, is gone or replaced. The process must end.
+    /// A state log, the journal, or a segment of a log to be written, is gone or replaced. The process must end.
     pub fn before_round<'a, D: Disk>(
         &mut self,
         store: &ShardStore<D>,

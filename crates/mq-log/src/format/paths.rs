@@ -11,7 +11,7 @@
 //! deleting/<quorum>-<replica>-<name of a file>     files that a log no longer needs, until they are deleted
 //! quarantine/<quorum>-<replica>/                   what a repair has cut off, kept for examination
 //! quarantine/<quorum>-<replica>.kept<number>/      a whole replica that had diverged, or was given up
-//! quarantine/state-<shard>-<generation>.a  .b      state files that were corrupt in both copies
+//! quarantine/state-<shard>-<generation>.a  .b      state logs that were corrupt in both copies
 //! quarantine/state-<shard>-<name of a journal>     a journal that could not be replayed whole, or was put back
 //! quarantine/quorums-<quorum>-<replica>…           a file or directory that no state record explains
 //! quarantine/quorums-<quorum>-<replica>-<index>.snap.missing      an empty file: a start did not find this snapshot
@@ -28,7 +28,7 @@ pub(crate) const DELETING: &str = "deleting";
 pub(crate) const QUARANTINE: &str = "quarantine";
 pub(crate) const RECEIPTS: &str = "receipts";
 
-/// The extensions of the two copies of a state file.
+/// The extensions of the two copies of a state log.
 pub(crate) const STATE_COPIES: [&str; 2] = ["a", "b"];
 
 pub(crate) fn replica_name(quorum: QuorumId, replica: ReplicaId) -> String {
@@ -117,12 +117,12 @@ pub(crate) fn state_dir(shard: ShardId) -> PathBuf {
     Path::new(STATE).join(shard.to_string())
 }
 
-/// The two copies of a shard's state file.
-pub(crate) fn state_files(shard: ShardId, generation: u64) -> [PathBuf; 2] {
+/// The two copies of a shard's state log.
+pub(crate) fn state_log_copies(shard: ShardId, generation: u64) -> [PathBuf; 2] {
     STATE_COPIES.map(|copy| state_dir(shard).join(format!("{generation}.{copy}")))
 }
 
-/// The generation of the state file with this name.
+/// The generation of the state log with this name.
 pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
     let (generation, copy) = name.split_once('.')?;
     let parsed: u64 = generation.parse().ok()?;
@@ -132,7 +132,7 @@ pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
 /// The fields in the name of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalName {
-    /// The set of state files that the journal belongs to.
+    /// The set of state logs that the journal belongs to.
     pub(crate) set: u64,
     pub(crate) salt: u64,
     pub(crate) pages_count: u64,

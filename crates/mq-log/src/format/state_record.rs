@@ -1,5 +1,5 @@
 //! The state record of a replica: everything that must be durable besides its log, such as term, vote, members and
-//! the list of segments. Besides records, state files hold synced indexes, which tell how much of a log was durable.
+//! the list of segments. Besides records, state logs hold synced indexes, which tell how much of a log was durable.
 //!
 //! Both are Protobuf messages in the blocks of `state_log`. Every record holds the whole state, so only the one with
 //! the highest version counts.
@@ -117,27 +117,27 @@ pub(crate) struct SyncedIndex {
     pub(crate) commit: Index,
 }
 
-/// The set of state files that a file belongs to.
+/// The set of state logs that a file belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StateFileSet {
+pub(crate) struct StateLogSet {
     /// The number of shards, and of files in the set.
     pub(crate) shards: u16,
     /// Grows by 1 with every open of the data directory.
     pub(crate) number: u64,
 }
 
-/// The contents of one block in a state file.
+/// The contents of one block in a state log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateBlock {
     /// Present in the first block of a file, and in no other.
-    pub(crate) file_set: Option<StateFileSet>,
+    pub(crate) file_set: Option<StateLogSet>,
     pub(crate) records: Vec<ReplicaState>,
     pub(crate) synced_indexes: Vec<SyncedIndex>,
     pub(crate) journal: Option<JournalMark>,
 }
 
 impl StateBlock {
-    /// The size of the block in a state file, header included.
+    /// The size of the block in a state log, header included.
     pub(crate) fn encoded_bytes(&self) -> u64 {
         (state_log::HEADER_BYTES + self.message().encoded_len()) as u64
     }
@@ -169,7 +169,7 @@ impl StateBlock {
         let message = stored::Block::decode(payload).ok()?;
         let file_set = match message.file_set {
             Some(stored::FileSet { shards, set }) if shards > 0 && set < u64::MAX => {
-                Some(StateFileSet { shards: shards.try_into().ok()?, number: set })
+                Some(StateLogSet { shards: shards.try_into().ok()?, number: set })
             }
             Some(_) => return None,
             None => None,
@@ -187,7 +187,7 @@ impl StateBlock {
     }
 }
 
-/// The number of a health in state files. These numbers never change.
+/// The number of a health in state logs. These numbers never change.
 fn health_number(health: ReplicaHealth) -> u32 {
     match health {
         ReplicaHealth::Sound => 0,

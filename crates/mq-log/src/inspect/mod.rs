@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 /// What an inspection has read, in the order of the files and of the bytes in them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A replica, as the state files describe it.
+    /// A replica, as the state logs describe it.
     Replica {
         /// The quorum.
         quorum: QuorumId,
@@ -175,10 +175,10 @@ pub enum Problem {
     /// A snapshot does not verify.
     #[error("the snapshot does not verify")]
     BadSnapshot,
-    /// One copy of the state file is damaged. The next start restores it from the good one.
+    /// One copy of the state log is damaged. The next start restores it from the good one.
     #[error("this copy of the state is damaged here; the next start heals it from the other copy")]
     BadStateCopy,
-    /// Both copies of the state file are damaged at the same place, where no crash has torn them.
+    /// Both copies of the state log are damaged at the same place, where no crash has torn them.
     #[error(
         "both copies of the state are damaged here: the next start abandons the replicas that they list, and fails if one \
          may be the only copy of its log"
@@ -195,11 +195,11 @@ pub enum Problem {
         "this replica is marked as lost, and may lack acknowledged entries; see `mqctl log repair --dry-run`"
     )]
     MarkedLost,
-    /// There are replicas, but no complete set of state files.
-    #[error("there is no complete set of state files: the broker will not start")]
+    /// There are replicas, but no complete set of state logs.
+    #[error("there is no complete set of state logs: the broker will not start")]
     StateMissing,
-    /// The state files list two replicas of one quorum.
-    #[error("the state files list two replicas of quorum {quorum}: the broker will not start")]
+    /// The state logs list two replicas of one quorum.
+    #[error("the state logs list two replicas of quorum {quorum}: the broker will not start")]
     TwoReplicas {
         /// The quorum.
         quorum: QuorumId,

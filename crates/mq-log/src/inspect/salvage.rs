@@ -1,6 +1,6 @@
 //! Reads every batch that still verifies, for an operator who rescues records from a damaged data directory.
 //!
-//! Recovery and repair keep only what connects to a log's start, and need the state files. This reader needs neither: it
+//! Recovery and repair keep only what connects to a log's start, and need the state logs. This reader needs neither: it
 //! finds segments by their names, and searches for the next valid frame after any damage.
 
 use super::segment_chain;
@@ -41,7 +41,7 @@ pub struct Salvage<D> {
 }
 
 impl<D: Disk> Salvage<D> {
-    /// Reads what it can of the state files and journals, if the disk's root is a data directory.
+    /// Reads what it can of the state logs and journals, if the disk's root is a data directory.
     pub fn new(disk: &D) -> Salvage<D> {
         let state = state_recovery::salvage(disk, Purpose::Inspection).ok().flatten();
         let records = state.iter().flat_map(|state| state.found.replicas.values());
@@ -49,7 +49,7 @@ impl<D: Disk> Salvage<D> {
         Salvage { disk: Redo::without_state(disk).preview(disk), log_starts: log_starts.collect() }
     }
 
-    /// The offset below which the records in a replica's directory were deleted; 0 if no state file tells.
+    /// The offset below which the records in a replica's directory were deleted; 0 if no state log tells.
     pub fn log_start(&self, replica_dir: &Path) -> Offset {
         self.log_starts.get(replica_dir).copied().unwrap_or(Offset(0))
     }

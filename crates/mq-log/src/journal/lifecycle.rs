@@ -1,6 +1,6 @@
 //! When a shard has a journal, and which appends go there.
 //!
-//! The state file names the journal from before its first append until it is needless. So recovery can tell a missing
+//! The state log names the journal from before its first append until it is needless. So recovery can tell a missing
 //! journal from none, and a version without journals refuses the directory.
 
 use super::Journal;
@@ -190,7 +190,7 @@ impl<D: Disk> ShardStore<D> {
         Ok(true)
     }
 
-    /// Appends a mark to the state file, without a sync. False: the disk is full.
+    /// Appends a mark to the state log, without a sync. False: the disk is full.
     pub(super) fn append_journal_mark(&mut self, mark: JournalMark) -> Result<bool, PersistError> {
         let block = StateBlock { journal: Some(mark), ..StateBlock::default() };
         match self.allocate_state_bytes(block.encoded_bytes()) {

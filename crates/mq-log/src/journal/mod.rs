@@ -8,7 +8,7 @@
 //!
 //! The first round that needs a journal creates it (`lifecycle`). It is removed when it is no longer used, and at a clean
 //! stop. After a crash, recovery finds its blocks (`scan`) and writes them to the segments (`replay`).
-//! If blocks are gone (`damage`), only the logs that the state file lists as its `users` are affected.
+//! If blocks are gone (`damage`), only the logs that the state log lists as its `users` are affected.
 
 mod block;
 mod checkpoint;
@@ -64,7 +64,7 @@ pub(crate) struct Journal<F> {
     /// What is left of the newest buffer.
     buffer: BytesMut,
     checkpoints: Checkpoints<F>,
-    /// `None`: the state file does not list them, so any log may use the journal.
+    /// `None`: the state log does not list them, so any log may use the journal.
     users: Option<Users>,
     /// The table of the last block, for the next one to repeat.
     last_table: Option<Table>,

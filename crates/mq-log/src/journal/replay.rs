@@ -73,7 +73,7 @@ impl Redo {
             if open.is_some() {
                 missing.remove(&shard);
             } else {
-                // A crash has interrupted its creation, its removal or its move to the quarantine, unless the state files are
+                // A crash has interrupted its creation, its removal or its move to the quarantine, unless the state logs are
                 // outdated.
                 if name.set > state.set || has_appends_and_damage(&parts) {
                     state.bad_files.push(path.clone());
@@ -96,7 +96,7 @@ impl Redo {
         Ok(redo)
     }
 
-    /// The intact appends of all journals that can be read, for a rescue that cannot rely on the state files. Frames are never
+    /// The intact appends of all journals that can be read, for a rescue that cannot rely on the state logs. Frames are never
     /// overwritten, so an append that its segment has already changes nothing.
     pub(crate) fn without_state<D: Disk>(disk: &D) -> Redo {
         let names = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter().map(|entry| entry.name);
@@ -172,7 +172,7 @@ impl Redo {
         Ok(())
     }
 
-    /// Takes a journal of an older set of state files. Returns whether it may hold the only copy of any frames.
+    /// Takes a journal of an older set of state logs. Returns whether it may hold the only copy of any frames.
     fn add_outdated<D: Disk>(
         &mut self,
         disk: &D,
@@ -180,7 +180,7 @@ impl Redo {
         name: JournalName,
         parts: Vec<(u64, Part)>,
     ) -> Result<bool, OpenError> {
-        // Recovery removes a journal before the state files of its set.
+        // Recovery removes a journal before the state logs of its set.
         let mut is_kept = !state.set_numbers.contains(&name.set) || has_appends_and_damage(&parts);
         for (_, part) in parts {
             let Part::Append(append, frames) = part else { continue };

@@ -1,4 +1,4 @@
-//! The logs that use a journal. The state file lists them, so a journal that is destroyed costs no other log anything.
+//! The logs that use a journal. The state log lists them, so a journal that is destroyed costs no other log anything.
 //!
 //! A log is listed durably before its first append. That takes a sync, so it stays listed until it has been idle for a while.
 
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(super) struct Users {
-    /// The durable part of the state file lists at least these.
+    /// The durable part of the state log lists at least these.
     listed: BTreeSet<QuorumId>,
     /// The users that have appended since idle ones were last looked for.
     recent: BTreeSet<QuorumId>,
@@ -30,7 +30,7 @@ impl Users {
 }
 
 impl<F: DiskFile> Journal<F> {
-    /// All that a state file must say about this journal.
+    /// All that a state log must say about this journal.
     pub(crate) fn mark(&self) -> JournalMark {
         let users = self.users.as_ref().map(|users| users.listed.clone());
         JournalMark::Open(OpenJournal { salt: self.salt(), users })
@@ -91,7 +91,7 @@ impl<D: Disk> ShardStore<D> {
             kept.extend(journal.checkpoints.waiting_logs().filter(|quorum| users.listed.contains(quorum)));
             if kept != users.listed {
                 users.listed = kept;
-                // Without this mark the state file lists too many users, which is safe.
+                // Without this mark the state log lists too many users, which is safe.
                 let mark = journal.mark();
                 store.append_journal_mark(mark)?;
             }

@@ -1,4 +1,4 @@
-//! Recovery step 9: removes the files that the new state files have made needless.
+//! Recovery step 9: removes the files that the new state logs have made needless.
 //!
 //! A file that was moved away, and put back after a start without it, is unlisted like one that a crash has left. But it may
 //! hold the only copy of its data. So a file is deleted only if a crash explains it, and otherwise goes to the quarantine.
@@ -37,7 +37,7 @@ struct CleanUp<'a, D> {
 }
 
 impl<D: Disk> CleanUp<'_, D> {
-    /// Removes the journals, and then the old state files. So no crash leaves a journal without the state files of its set,
+    /// Removes the journals, and then the old state logs. So no crash leaves a journal without the state logs of its set,
     /// and such a journal is known to have been put back.
     fn remove_old_state(&mut self, state: &FoundState) -> Result<(), OpenError> {
         let journals = state.journals.iter().map(|(shard, name)| paths::state_dir(*shard).join(name.name()));
@@ -45,8 +45,8 @@ impl<D: Disk> CleanUp<'_, D> {
         self.remove_durably(&journals, state)?;
 
         // An old set that reappeared after a crash could stand in for a newer one that has become corrupt.
-        let state_files = Vec::from_iter(state.files.iter().filter(|path| !journals.contains(path)).cloned());
-        self.remove_durably(&state_files, state)
+        let state_logs = Vec::from_iter(state.files.iter().filter(|path| !journals.contains(path)).cloned());
+        self.remove_durably(&state_logs, state)
     }
 
     fn remove_durably(&mut self, files: &[PathBuf], state: &FoundState) -> Result<(), OpenError> {

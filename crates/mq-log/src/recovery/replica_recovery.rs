@@ -30,7 +30,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// A replica after recovery steps 3 to 7, before the new state files are written.
+/// A replica after recovery steps 3 to 7, before the new state logs are written.
 pub(crate) struct ReopenedReplica<D: Disk> {
     pub(crate) state: ReplicaState,
     /// What the engine learns of the replica; `None` if the replica is deleted.
@@ -40,7 +40,7 @@ pub(crate) struct ReopenedReplica<D: Disk> {
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
     /// The files that the record does not list. Those of a lost replica are left out: they stay, for somebody to examine.
     pub(crate) unlisted_files: Vec<DirEntry>,
-    /// What the old state files have said.
+    /// What the old state logs have said.
     recorded: Recorded,
 }
 
@@ -59,7 +59,7 @@ impl<D: Disk> ReopenedReplica<D> {
         }
     }
 
-    /// The synced index for the new state files. A lost replica keeps the one that was found, which tells how much is
+    /// The synced index for the new state logs. A lost replica keeps the one that was found, which tells how much is
     /// missing.
     pub(crate) fn synced_index(&self) -> Option<SyncedIndex> {
         let (segment, index, commit) = match self.log.synced() {

@@ -1,9 +1,9 @@
-//! Recovery step 2: reading the state files of all shards.
+//! Recovery step 2: reading the state logs of all shards.
 
 use crate::damage::bad_blocks;
 use crate::disk::{Disk, DiskFile};
 use crate::format::paths::{self, JournalName};
-use crate::format::state_record::{JournalMark, OpenJournal, ReplicaState, StateBlock, StateFileSet};
+use crate::format::state_record::{JournalMark, OpenJournal, ReplicaState, StateBlock, StateLogSet};
 use crate::receipts::{self, FoundReceipts};
 use crate::recovery::{OpenError, io_failed};
 use crate::state_log::{self, StateContent, StateReadError};
@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The contents of all state files that count.
+/// The contents of all state logs that count.
 #[derive(Debug, Default)]
 pub(crate) struct FoundState {
     /// The newest state record of every replica.
     pub(crate) replicas: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
-    /// The shard whose state file has that record, and whose journal the replica has therefore used.
+    /// The shard whose state log has that record, and whose journal the replica has therefore used.
     pub(crate) replica_shards: BTreeMap<(QuorumId, ReplicaId), ShardId>,
     /// The highest indexes that were recorded for every segment.
     pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
@@ -30,21 +30,21 @@ pub(crate) struct FoundState {
     pub(crate) journal_losses: BTreeMap<QuorumId, JournalLoss>,
     /// The receipts of the shards that have such a file.
     pub(crate) receipts: BTreeMap<ShardId, FoundReceipts>,
-    /// The paths of all state files and journals.
+    /// The paths of all state logs and journals.
     pub(crate) files: Vec<PathBuf>,
     /// Those of them that go to the quarantine, because they may hold something that recovery could not use.
     pub(crate) bad_files: Vec<PathBuf>,
-    /// The directories of the state files.
+    /// The directories of the state logs.
     pub(crate) directories: Vec<PathBuf>,
     /// The files and positions at which a copy is corrupt, and the block could be read all the same.
     pub(crate) bad_copies: Vec<(PathBuf, u64)>,
-    /// Torn ends of state files: the file, the end of its last valid block, and the number of bytes after it.
+    /// Torn ends of state logs: the file, the end of its last valid block, and the number of bytes after it.
     pub(crate) torn: Vec<(PathBuf, u64, u64)>,
-    /// The highest generation of any state file.
+    /// The highest generation of any state log.
     pub(crate) highest_generation: u64,
     /// The highest number of any set.
     pub(crate) highest_set_number: u64,
-    /// The numbers of all sets of which a state file is left.
+    /// The numbers of all sets of which a state log is left.
     pub(crate) set_numbers: BTreeSet<u64>,
     /// The number of the set that counts; 0 if there is none.
     pub(crate) set: u64,
@@ -52,7 +52,7 @@ pub(crate) struct FoundState {
     pub(crate) shards: u16,
 }
 
-/// What the state files say of a replica's newest segment.
+/// What the state logs say of a replica's newest segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Recorded {
     /// The last index that is known to be durable.
@@ -93,7 +93,7 @@ pub(crate) enum Purpose {
     Inspection,
 }
 
-/// A state file that may belong to the newest set.
+/// A state log that may belong to the newest set.
 struct Candidate {
     shard: ShardId,
     generation: u64,
@@ -105,7 +105,7 @@ impl Candidate {
     fn unknown_state(&self) -> Option<OpenError> {
         match self.content {
             Err(StateReadError::Unknown { position, .. }) => {
-                let files = paths::state_files(self.shard, self.generation);
+                let files = paths::state_log_copies(self.shard, self.generation);
                 Some(OpenError::StateUnknown { files, position })
             }
             _ => None,
@@ -117,7 +117,7 @@ impl Candidate {
     }
 
     /// The set that the first block names, even if later blocks cannot be read.
-    fn file_set(&self) -> Option<StateFileSet> {
+    fn file_set(&self) -> Option<StateLogSet> {
         match &self.content {
             Ok(content) => content.blocks.first().and_then(|block| block.file_set),
             Err(StateReadError::Unknown { file_set, .. }) => *file_set,
@@ -126,7 +126,7 @@ impl Candidate {
     }
 }
 
-/// Reads all state files. `replicas_present` is the number of replicas' directories.
+/// Reads all state logs. `replicas_present` is the number of replicas' directories.
 pub(crate) fn read<D: Disk>(
     disk: &D,
     replicas_present: usize,
@@ -138,7 +138,7 @@ pub(crate) fn read<D: Disk>(
         let [a, b] = read_copies(disk, shard, generation, purpose)?;
         let content = state_log::read(shard, generation, [&a, &b]);
         if let Err(StateReadError::Newer { version }) = content {
-            let file = paths::state_files(shard, generation)[0].clone();
+            let file = paths::state_log_copies(shard, generation)[0].clone();
             return Err(OpenError::NewerFormat { file, version, known: state_log::VERSION });
         }
         found.highest_generation = found.highest_generation.max(generation);
@@ -149,7 +149,7 @@ pub(crate) fn read<D: Disk>(
     match set {
         Some(set) => collect(&candidates, &set, &mut found)?,
         // Without replicas nothing can have been promised: the first open of the directory was interrupted. If there are
-        // records, however, the replicas were moved away with a part of the state files, and may be put back.
+        // records, however, the replicas were moved away with a part of the state logs, and may be put back.
         None if replicas_present == 0 => {
             if candidates.iter().any(Candidate::has_records) {
                 found.bad_files.clone_from(&found.files);
@@ -165,7 +165,7 @@ pub(crate) fn read<D: Disk>(
         }
     }
     for corrupt in candidates.iter().filter(|candidate| candidate.content.is_err()) {
-        found.bad_files.extend(paths::state_files(corrupt.shard, corrupt.generation));
+        found.bad_files.extend(paths::state_log_copies(corrupt.shard, corrupt.generation));
     }
     Ok(found)
 }
@@ -185,7 +185,7 @@ pub(crate) struct Salvaged {
     pub(crate) touched: BTreeSet<(QuorumId, ReplicaId)>,
 }
 
-/// Reads the valid blocks of corrupt state files. Returns `None` if no complete set has a readable first block in
+/// Reads the valid blocks of corrupt state logs. Returns `None` if no complete set has a readable first block in
 /// each file. Without the first blocks, which list all replicas, nothing can be said.
 pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salvaged>, OpenError> {
     let mut found = FoundState::default();
@@ -207,7 +207,7 @@ pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salv
         let salvage = state_log::salvage(*shard, *generation, [&a, &b]);
         let is_bad = content.is_err();
         if is_bad {
-            let files = paths::state_files(*shard, *generation);
+            let files = paths::state_log_copies(*shard, *generation);
             let there = files.iter().filter(|file| salvaged.found.files.contains(file)).cloned();
             salvaged.found.bad_files.extend(there);
             salvaged.bad_files.push(files);
@@ -237,7 +237,7 @@ fn read_copies<D: Disk>(
     generation: u64,
     purpose: Purpose,
 ) -> Result<[Vec<u8>; 2], OpenError> {
-    let files = paths::state_files(shard, generation);
+    let files = paths::state_log_copies(shard, generation);
     let copies = [read_file(disk, &files[0], purpose)?, read_file(disk, &files[1], purpose)?];
     // Without a readable copy beside it, filler could pass for a torn end.
     let has_readable = copies.iter().any(|(bytes, has_filler)| !bytes.is_empty() && !has_filler);
@@ -249,7 +249,7 @@ fn read_copies<D: Disk>(
     }
 }
 
-/// All state files, by shard and generation.
+/// All state logs, by shard and generation.
 fn list<D: Disk>(
     disk: &D,
     found: &mut FoundState,
@@ -306,7 +306,7 @@ fn read_file<D: Disk>(disk: &D, path: &Path, purpose: Purpose) -> Result<(Vec<u8
 
 /// The newest complete set, as the numbers of its files in `candidates`.
 fn newest_complete_set(candidates: &[Candidate], found: &mut FoundState) -> Option<Vec<usize>> {
-    let mut sets: Vec<StateFileSet> = candidates.iter().filter_map(Candidate::file_set).collect();
+    let mut sets: Vec<StateLogSet> = candidates.iter().filter_map(Candidate::file_set).collect();
     sets.sort_by_key(|file_set| std::cmp::Reverse(file_set.number));
     found.set_numbers = sets.iter().map(|file_set| file_set.number).collect();
     found.highest_set_number = sets.first().map_or(0, |file_set| file_set.number);
@@ -317,7 +317,7 @@ fn newest_complete_set(candidates: &[Candidate], found: &mut FoundState) -> Opti
 }
 
 /// The newest file of every shard in this set, by its number in `candidates`; `None` if a shard has none.
-fn complete_set(candidates: &[Candidate], file_set: &StateFileSet) -> Option<Vec<usize>> {
+fn complete_set(candidates: &[Candidate], file_set: &StateLogSet) -> Option<Vec<usize>> {
     let newest = |shard: u16| {
         let of_shard = candidates.iter().enumerate().filter(|(_, candidate)| {
             candidate.shard == ShardId(shard) && candidate.file_set().is_some_and(|other| other == *file_set)
@@ -367,7 +367,7 @@ fn collect(candidates: &[Candidate], set: &[usize], found: &mut FoundState) -> R
                 None => continue,
             },
         };
-        let files = paths::state_files(candidate.shard, candidate.generation);
+        let files = paths::state_log_copies(candidate.shard, candidate.generation);
         found.bad_copies.extend(content.bad_copies.iter().map(|(copy, at)| (files[*copy].clone(), *at)));
         if content.torn_bytes > 0 {
             found.torn.push((files[0].clone(), content.end, content.torn_bytes));

@@ -1,4 +1,4 @@
-//! Offline repair of a stopped broker's data directory, for logs that recovery calls lost and state files that it
+//! Offline repair of a stopped broker's data directory, for logs that recovery calls lost and state logs that it
 //! cannot trust.
 //!
 //! [`plan`] changes nothing and says what a repair would lose. [`apply`] carries out the plan that the operator has
@@ -7,7 +7,7 @@
 //!
 //! * **A lost log without another copy** is cut after its last trustworthy frame ([`RepairAction::Cut`]). If the
 //!   quorum has other members, nothing is cut, since they still serve the records that are lost here.
-//! * **State files that are damaged at the same place in both copies** are read past that place. A replica stays in
+//! * **State logs that are damaged at the same place in both copies** are read past that place. A replica stays in
 //!   use if its newest state can be proven, and becomes lost otherwise ([`StateVerdict`]).
 //! * **A damaged frame below an intact end** makes only that frame unreadable, and nothing is cut for it.
 //!
@@ -38,15 +38,15 @@ use std::path::{Path, PathBuf};
 /// What a repair would do. A plan stays valid until somebody writes to the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The repair of the state files. `None`: they are good.
+    /// The repair of the state logs. `None`: they are good.
     pub state: Option<StatePlan>,
     /// The journals whose damage may have cost entries.
     pub journals: Vec<JournalDamage>,
-    /// Every replica that is not sound once the state files are repaired.
+    /// Every replica that is not sound once the state logs are repaired.
     pub replicas: Vec<ReplicaPlan>,
 }
 
-/// The repair of state files that are damaged at the same place in both copies.
+/// The repair of state logs that are damaged at the same place in both copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatePlan {
     /// Both copies of every such file. They are moved to the quarantine.
@@ -55,7 +55,7 @@ pub struct StatePlan {
     pub verdicts: Vec<(QuorumId, ReplicaId, StateVerdict)>,
 }
 
-/// What damaged state files mean for one replica.
+/// What damaged state logs mean for one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateVerdict {
     /// The replica has no other members, and its newest record comes after the damaged place: no state of it is
@@ -204,15 +204,15 @@ pub enum RepairError {
     /// The directory has changed since the plan was made.
     #[error("the directory has changed since the repair was planned: nothing was done, plan it again")]
     Changed,
-    /// No complete set of state files has a readable first block, so the replicas' state is unknown.
+    /// No complete set of state logs has a readable first block, so the replicas' state is unknown.
     #[error(
-        "the state of this broker's replicas is unknown: {} has no complete set of state files whose first block, \
+        "the state of this broker's replicas is unknown: {} has no complete set of state logs whose first block, \
          which lists every replica, is good in either copy. Keep the data directory: move it away and start \
          again. `mqctl log dump DIR --records` prints the records that no other broker has",
         .state.display()
     )]
     StateUnrecoverable {
-        /// The directory of the state files.
+        /// The directory of the state logs.
         state: PathBuf,
     },
 }
@@ -262,7 +262,7 @@ pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
     Ok(Plan { state: found.plan, journals, replicas })
 }
 
-/// Fails if [`crate::open`] would refuse the state files, whereas [`preview`] reads past their damage. Changes nothing.
+/// Fails if [`crate::open`] would refuse the state logs, whereas [`preview`] reads past their damage. Changes nothing.
 pub fn check_state<D: Disk>(disk: &D) -> Result<(), OpenError> {
     state::read_for_start(disk, &replica_directories(disk)?, Purpose::Inspection).map(drop)
 }
@@ -334,7 +334,7 @@ pub fn apply<D: Disk>(
         .collect())
 }
 
-/// Reads the state files and the journals. Where both copies of the state are damaged, reads past the damage and decides what
+/// Reads the state logs and the journals. Where both copies of the state are damaged, reads past the damage and decides what
 /// that means for every replica. Also returns the disk with what the journals hold.
 fn read_state<D: Disk>(
     disk: &D,

@@ -1,4 +1,4 @@
-//! What damaged state files mean for every replica.
+//! What damaged state logs mean for every replica.
 //!
 //! The rule is to trust nothing uncertain. A replica with other members becomes lost, since the others can serve its
 //! records. A replica without other members stays in use if its newest state can be proven: by a record after the

@@ -20,7 +20,7 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 /// All that a segment gets while it is no larger than this. Many partitions never hold more than a few entries.
 const FIRST_BLOCK_BYTES: u64 = 4 << 10;
 
-/// Estimates for the state file, in bytes: a state record without its lists, a segment and a member in these lists, and
+/// Estimates for the state log, in bytes: a state record without its lists, a segment and a member in these lists, and
 /// a synced index.
 const STATE_RECORD_BYTES: usize = 1024;
 const LISTED_SEGMENT_BYTES: usize = 128;
@@ -98,7 +98,7 @@ impl<D: Disk> ShardStore<D> {
         &mut self,
         writes: Vec<ReplicaWrite>,
     ) -> Result<Vec<AllocatedWrite<D::File>>, PersistError> {
-        // The state file comes first: segments that allocate ahead might leave it no space.
+        // The state log comes first: segments that allocate ahead might leave it no space.
         self.allocate_state_log(&writes, writes.len())?;
         let is_full = |result: &Result<_, _>| matches!(result, Err(PersistError::DiskFull { .. }));
         let allocates_ahead = self.allocates_ahead;
@@ -276,7 +276,7 @@ impl<D: Disk> ShardStore<D> {
         Ok(SegmentFiles { file, index_file, allocated })
     }
 
-    /// Allocates space for `bytes` more bytes in the state file.
+    /// Allocates space for `bytes` more bytes in the state log.
     pub(crate) fn allocate_state_bytes(&mut self, bytes: u64) -> Result<(), PersistError> {
         self.state_log.ensure_room(bytes).map_err(|error| full_or_failed(bytes, &error.path)(error.source))
     }

@@ -4,7 +4,7 @@
 //! 2. Write the data of all replicas: frames, headers of new segments, snapshots. Small appends go to the `journal`.
 //! 3. Sync that data. Most rounds change no state record. They skip steps 4 and 6, and take one sync for the journal
 //!    and one for each segment written to.
-//! 4. Write the state records of the replicas that changed to both copies of the state file, and sync them. **A state
+//! 4. Write the state records of the replicas that changed to both copies of the state log, and sync them. **A state
 //!    record is written only after everything it names is durable.**
 //! 5. Let readers of the log read what is durable now. Consumers see records only once they are committed.
 //! 6. Move the files that no state record names any more to `deleting/`. **No file is moved or deleted before the state

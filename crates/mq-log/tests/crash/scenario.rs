@@ -34,7 +34,7 @@ impl Run {
 
     fn open(&mut self, shards: u16) -> Result<(), Stopped> {
         self.starts += 1;
-        // This small a limit makes the store compact its state file several times.
+        // This small a limit makes the store compact its state log several times.
         let options = Options { state_log_size_bytes_max: 400, ..small_options(shards, self.starts) };
         self.shards = mq_log::open(self.disk.clone(), options)?;
         Ok(())

@@ -32,7 +32,7 @@ impl SizedLog {
         self.damage(&file, |bytes| bytes[position.0 as usize] ^= 1);
     }
 
-    /// Damages the block at this position in both copies of the state file.
+    /// Damages the block at this position in both copies of the state log.
     pub(crate) fn damage_state(&self, position: u64) {
         for copy in state_copies() {
             self.damage(copy, |bytes| bytes[position as usize] ^= 1);

@@ -15,7 +15,7 @@ const EIO: i32 = 5;
 
 #[test]
 fn an_error_at_any_operation_of_a_round_fails_that_round() {
-    // With this limit, the rounds also compact the state file.
+    // With this limit, the rounds also compact the state log.
     let start = || SizedLog::with(Options { state_log_size_bytes_max: 0, ..defaults() });
     let rounds = |log: &mut SizedLog| {
         let entries = log.entries(2, &[70_000]);

@@ -44,7 +44,7 @@ impl Running {
         self.segments().pop().expect("a log has one")
     }
 
-    fn state_file(&self) -> PathBuf {
+    fn state_log(&self) -> PathBuf {
         let mut files = fs::read_dir(self.disk.root().join("state/0")).expect("it exists");
         files.next().expect("a shard has two").expect("it is readable").path()
     }
@@ -62,8 +62,8 @@ fn a_file_that_is_gone_or_replaced_is_noticed_after_the_interval() {
     let changes: [(&str, &str, Change); 9] = [
         ("state/0", "deleted", |running| fs::remove_dir_all(running.disk.root())),
         ("state/0", "moved", |running| fs::rename(running.disk.root(), running.parent.path().join("old"))),
-        ("state/0", "deleted", |running| fs::remove_file(running.state_file())),
-        ("state/0", "replaced", |running| replace_by_copy(&running.state_file())),
+        ("state/0", "deleted", |running| fs::remove_file(running.state_log())),
+        ("state/0", "replaced", |running| replace_by_copy(&running.state_log())),
         (".seg", "deleted", |running| fs::remove_dir_all(running.disk.root().join(partition_dir()))),
         (".seg", "deleted", |running| fs::remove_file(running.active_segment())),
         (".seg", "replaced", |running| replace_by_copy(&running.active_segment())),

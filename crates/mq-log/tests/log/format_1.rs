@@ -142,7 +142,7 @@ fn a_backup_by_hard_links_keeps_format_1() {
 }
 
 #[test]
-fn corrupt_state_files_can_be_repaired_after_the_start_that_they_have_stopped() {
+fn corrupt_state_logs_can_be_repaired_after_the_start_that_they_have_stopped() {
     let mut log = SizedLog::of(&[200]);
     let position =
         bytes_of(&log.disk, state_copies()[0]).iter().rposition(|byte| *byte != 0).expect("it has blocks");

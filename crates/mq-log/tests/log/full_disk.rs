@@ -84,7 +84,7 @@ fn space_that_others_need_now_is_not_allocated_ahead() {
 }
 
 #[test]
-fn the_state_file_takes_no_more_than_it_needs_when_little_is_free() {
+fn the_state_log_takes_no_more_than_it_needs_when_little_is_free() {
     let disk = MemDisk::new();
     let mut store = fresh(&disk);
     disk.set_capacity_bytes(disk.space_bytes() + (200 << 10));

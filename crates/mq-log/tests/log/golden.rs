@@ -39,7 +39,7 @@ const SNAPSHOT: &[&str] = &[
     "0200000000000000090000000000000070726f647563657273",
 ];
 
-/// A copy of the state file: the file set with the new replica, then a change of the replica.
+/// A copy of the state log: the file set with the new replica, then a change of the replica.
 const STATE: &[&str] = &[
     "6d71737401000000060000009096862600000000000000000a04080110016d71",
     "7374010000002a000000f5943e031e0000000000000012280880081081808080",
@@ -96,7 +96,7 @@ fn a_snapshot_has_these_bytes() {
 }
 
 #[test]
-fn a_state_file_has_these_bytes() {
+fn a_state_log_has_these_bytes() {
     let disk = written();
     assert_eq!(lines(&bytes_of(&disk, Path::new("state/0/1.a"))), STATE);
 }

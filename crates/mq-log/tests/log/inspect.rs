@@ -243,7 +243,7 @@ fn frames_and_segments_that_a_cut_has_replaced_are_not_inspected() {
 }
 
 #[test]
-fn a_torn_state_file_is_listed_and_a_missing_state_directory_is_a_finding() {
+fn a_torn_state_log_is_listed_and_a_missing_state_directory_is_a_finding() {
     let log = SizedLog::empty();
     let file = state_copies()[0];
     assert!(matches!(log.items("")[..], [Item::Replica { .. }, Item::Segment { .. }]));

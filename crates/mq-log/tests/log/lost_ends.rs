@@ -159,7 +159,7 @@ fn a_newest_segment_that_is_set_back_is_noticed() {
 }
 
 #[test]
-fn state_files_that_have_both_forgotten_a_vote_are_noticed() {
+fn state_logs_that_have_both_forgotten_a_vote_are_noticed() {
     for voters in [&[1][..], &[1, 2, 3]] {
         let (disk, mut logs) = with_receipts(1, voters);
         let older = bytes_of(&disk, &state_copies()[0]);
@@ -197,7 +197,7 @@ fn stale_or_damaged_receipts_raise_no_alarm() {
 }
 
 #[test]
-fn an_unreadable_block_of_the_journal_or_of_one_state_file_does_not_prevent_a_start() {
+fn an_unreadable_block_of_the_journal_or_of_one_state_log_does_not_prevent_a_start() {
     let (disk, mut logs) = with_receipts(2, &[1]);
     logs.append(&[1]);
     let trial = power_cut(&disk);

@@ -86,7 +86,7 @@ fn no_file_or_directory_that_is_put_back_before_a_repair_costs_an_entry_or_a_sna
 
     for moved in cases {
         let disk = killed.fork();
-        // A start without any state file is refused.
+        // A start without any state log is refused.
         without(&disk, &moved, || drop(mq_log::open(disk.clone(), options(1))));
         let context = format!("{moved:?}");
 
@@ -160,7 +160,7 @@ fn the_records_of_a_journal_can_be_rescued_after_a_repair() {
 }
 
 #[test]
-fn a_journal_is_kept_even_if_older_state_files_return_with_it() {
+fn a_journal_is_kept_even_if_older_state_logs_return_with_it() {
     let (disk, _) = killed(&[1]);
     let (journal, copy) = (journal_file(&disk).unwrap(), PathBuf::from("state/0/1.a"));
     let bytes = bytes_of(&disk, &journal);
@@ -206,7 +206,7 @@ fn the_directory_of_a_replica_that_was_forgotten_meanwhile_is_kept() {
 }
 
 #[test]
-fn the_state_files_that_remain_without_any_replica_are_kept() {
+fn the_state_logs_that_remain_without_any_replica_are_kept() {
     let (disk, _) = killed(&[1]);
     drop(open(&disk, options(2)));
     let bytes = bytes_of(&disk, Path::new("state/0/2.a"));

@@ -375,7 +375,7 @@ fn an_outdated_plan_changes_nothing() {
     assert_eq!(apply(&disk, &plan), [ReplicaHealth::Lost(LostReason::CorruptEnd)]);
 }
 
-/// Quorum 0 and a partition in one state file. Only the first block lists the partition; the later ones list quorum
+/// Quorum 0 and a partition in one state log. Only the first block lists the partition; the later ones list quorum
 /// 0. Returns the positions of the blocks.
 fn several_records(disk: &MemDisk) -> (Vec<Model>, Vec<usize>) {
     let mut store = fresh(disk);
@@ -389,27 +389,27 @@ fn several_records(disk: &MemDisk) -> (Vec<Model>, Vec<usize>) {
         change(&mut store, &mut controller, |write| write.vote = Some(vote(term)));
     }
     store.close().expect("nothing fails");
-    let bytes = bytes_of(disk, &state_file(disk, "a"));
+    let bytes = bytes_of(disk, &state_log(disk, "a"));
     let blocks = (0..bytes.len() - 4).filter(|at| bytes[*at..at + 4] == *b"mqst").collect();
     (vec![controller, first], blocks)
 }
 
-fn state_file(disk: &MemDisk, ending: &str) -> PathBuf {
+fn state_log(disk: &MemDisk, ending: &str) -> PathBuf {
     let mut names = names(disk, Path::new("state/0"));
     names.retain(|name| name.ends_with(ending));
     assert_eq!(names.len(), 1);
     Path::new("state/0").join(&names[0])
 }
 
-/// Damages a block in both copies of the state file.
+/// Damages a block in both copies of the state log.
 fn damage_block(disk: &MemDisk, at: usize) {
     for (ending, bit) in [("a", 1), ("b", 3)] {
-        disk.flip_bit(&state_file(disk, ending), at as u64 * 8 + 8 * 30 + bit).expect("it exists");
+        disk.flip_bit(&state_log(disk, ending), at as u64 * 8 + 8 * 30 + bit).expect("it exists");
     }
 }
 
 #[test]
-fn a_replica_survives_damaged_state_files_if_its_newest_state_can_be_proven() {
+fn a_replica_survives_damaged_state_logs_if_its_newest_state_can_be_proven() {
     let disk = MemDisk::new();
     let (models, blocks) = several_records(&disk);
     damage_block(&disk, blocks[1]);
@@ -457,7 +457,7 @@ fn a_replica_with_other_members_becomes_lost_when_its_state_is_uncertain() {
         change(&mut store, &mut model, |write| write.vote = Some(vote(term)));
     }
     store.close().expect("nothing fails");
-    let bytes = bytes_of(&disk, &state_file(&disk, "a"));
+    let bytes = bytes_of(&disk, &state_log(&disk, "a"));
     let blocks: Vec<_> = (0..bytes.len() - 4).filter(|at| bytes[*at..at + 4] == *b"mqst").collect();
     damage_block(&disk, blocks[3]);
     let plan = plan(&disk);
@@ -486,7 +486,7 @@ fn a_directory_that_no_record_lists_is_quarantined_and_not_deleted() {
 }
 
 #[test]
-fn state_files_without_a_readable_first_block_cannot_be_repaired() {
+fn state_logs_without_a_readable_first_block_cannot_be_repaired() {
     let disk = MemDisk::new();
     let (_, blocks) = several_records(&disk);
     damage_block(&disk, blocks[0]);
@@ -597,7 +597,7 @@ fn a_cut_drops_a_snapshot_only_if_it_cuts_off_its_index() {
     }
 }
 
-/// Leaves a hole in the state file after all records so far, followed by a record of quorum 2000. Returns the verdicts.
+/// Leaves a hole in the state log after all records so far, followed by a record of quorum 2000. Returns the verdicts.
 fn verdicts_after_a_hole(log: &mut SizedLog) -> Vec<StateVerdict> {
     let position = log.len_bytes(state_copies()[0]);
     let accept = ReplicaWrite { create: None, accept: true, ..creation(2000) };

@@ -1,7 +1,7 @@
 //! Rotten bytes on the disk: a read either returns what was written, or fails and names the damaged place.
 //!
 //! Other tests cover flipped bits in frames (`src/walk/tests.rs`), in a whole data directory (`inspect.rs`) and in
-//! state files (`state_recovery.rs`).
+//! state logs (`state_recovery.rs`).
 
 use crate::fixture::*;
 use mq_log::disk::Disk;

@@ -155,7 +155,7 @@ pub(crate) fn first_index_file() -> PathBuf {
     first_segment().with_extension("idx")
 }
 
-/// The two copies of the state file before any restart.
+/// The two copies of the state log before any restart.
 pub(crate) fn state_copies() -> [&'static Path; 2] {
     ["state/0/1.a", "state/0/1.b"].map(Path::new)
 }

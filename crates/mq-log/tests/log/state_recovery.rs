@@ -1,4 +1,4 @@
-//! Recovery with damaged state files: one good copy is enough, and damage in both copies is never ignored.
+//! Recovery with damaged state logs: one good copy is enough, and damage in both copies is never ignored.
 
 use crate::fixture::*;
 use crate::sized_log::*;
@@ -7,7 +7,7 @@ use mq_log::{MemDisk, OpenError};
 use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
 use std::path::{Path, PathBuf};
 
-fn state_files(disk: &MemDisk) -> [PathBuf; 2] {
+fn state_logs(disk: &MemDisk) -> [PathBuf; 2] {
     let directory = Path::new("state/0");
     let names: Vec<_> =
         disk.list(directory).expect("it exists").into_iter().map(|entry| entry.name).collect();
@@ -15,7 +15,7 @@ fn state_files(disk: &MemDisk) -> [PathBuf; 2] {
     [directory.join(&names[0]), directory.join(&names[1])]
 }
 
-/// A partition whose state file has several blocks.
+/// A partition whose state log has several blocks.
 fn several_blocks(disk: &MemDisk) -> Model {
     let mut store = fresh(disk);
     let mut model = create_partition(&mut store);
@@ -32,12 +32,12 @@ fn a_flipped_bit_in_one_state_copy_is_repaired_from_the_other() {
     let disk = MemDisk::new();
     let model = several_blocks(&disk);
     let disk = crash_process(&disk);
-    for file in state_files(&disk) {
+    for file in state_logs(&disk) {
         for bit in (0..bytes_of(&disk, &file).len() as u64 * 8).step_by(5) {
             let disk = disk.fork();
             disk.flip_bit(&file, bit).expect("it exists");
             recover(&disk, &model);
-            let [a, b] = state_files(&disk);
+            let [a, b] = state_logs(&disk);
             assert_eq!(bytes_of(&disk, &a), bytes_of(&disk, &b), "bit {bit}");
         }
         let disk = disk.fork();
@@ -51,7 +51,7 @@ fn the_store_does_not_open_if_the_state_of_a_sole_replica_is_damaged_at_one_byte
     let disk = MemDisk::new();
     let model = several_blocks(&disk);
     let disk = crash_process(&disk);
-    let [a, b] = state_files(&disk);
+    let [a, b] = state_logs(&disk);
     let bytes = bytes_of(&disk, &a);
     // A length of the last block that is too large in both copies looks like a torn end.
     let last = bytes.windows(4).rposition(|window| window == b"mqst").expect("there is one");
@@ -80,7 +80,7 @@ fn state_copies_that_are_damaged_at_different_bytes_are_read_whole() {
     let disk = MemDisk::new();
     let model = several_blocks(&disk);
     let disk = crash_process(&disk);
-    let [a, b] = state_files(&disk);
+    let [a, b] = state_logs(&disk);
     let len = bytes_of(&disk, &a).len() as u64;
     for (byte, distance) in (0..len).flat_map(|byte| [(byte, 5), (byte, len / 2)]) {
         let disk = disk.fork();
@@ -90,7 +90,7 @@ fn state_copies_that_are_damaged_at_different_bytes_are_read_whole() {
     }
 }
 
-/// A partition of three voters whose state file ends with two votes. Returns the positions of their blocks.
+/// A partition of three voters whose state log ends with two votes. Returns the positions of their blocks.
 fn with_two_votes(log: &mut SizedLog) -> [u64; 2] {
     log.change(|write| write.membership = Some(membership(1, &[1, 2, 3])));
     [(); 2].map(|()| {
@@ -133,7 +133,7 @@ fn a_block_that_is_corrupt_in_both_copies_is_left_to_a_repair_if_a_log_may_have_
         assert!(matches!(mq_log::repair::check_state(&log.disk), Err(OpenError::StateUnknown { .. })));
         let refused = mq_log::open(log.disk.clone(), defaults());
         assert!(matches!(refused, Err(OpenError::StateUnknown { .. })), "{refused:?}");
-        assert_eq!(state_files(&log.disk), state_copies());
+        assert_eq!(state_logs(&log.disk), state_copies());
     }
 }
 
@@ -142,16 +142,16 @@ fn replicas_without_any_state_are_never_taken_for_an_empty_directory() {
     let disk = MemDisk::new();
     several_blocks(&disk);
     let disk = crash_process(&disk);
-    for file in state_files(&disk) {
+    for file in state_logs(&disk) {
         disk.unlink(&file).expect("it exists");
     }
     let refused = mq_log::open(disk.clone(), small_options(1, 9));
     assert!(matches!(refused, Err(OpenError::StateMissing { replicas: 1, .. })), "{refused:?}");
 }
 
-/// Replaces both copies of the state file with a single block that has a valid checksum.
+/// Replaces both copies of the state log with a single block that has a valid checksum.
 fn forge_state(disk: &MemDisk, version: u8, payload: &[u8]) {
-    for path in state_files(disk) {
+    for path in state_logs(disk) {
         let name = path.file_stem().and_then(|name| name.to_str()).expect("it has a name");
         let generation: u64 = name.parse().expect("it begins with its generation");
         let mut header = *b"mqst\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
@@ -166,39 +166,39 @@ fn forge_state(disk: &MemDisk, version: u8, payload: &[u8]) {
 
 /// Regression test: a set of 0 files counted as complete, and every replica that it did not list was deleted.
 #[test]
-fn a_set_of_zero_state_files_is_refused() {
+fn a_set_of_zero_state_logs_is_refused() {
     let disk = MemDisk::new();
     several_blocks(&disk);
     let disk = crash_process(&disk);
-    // StateFileSet { shards: 0, set: 99 }
+    // StateLogSet { shards: 0, set: 99 }
     forge_state(&disk, 1, &[0x0a, 2, 0x10, 99]);
     let refused = mq_log::open(disk.clone(), small_options(1, 9));
     assert!(matches!(refused, Err(OpenError::StateMissing { replicas: 1, .. })), "{refused:?}");
     assert!(!partition_files(&disk, ".seg").is_empty());
 }
 
-/// Regression test: two replicas of one quorum caused a panic during the open, after the old state files were
+/// Regression test: two replicas of one quorum caused a panic during the open, after the old state logs were
 /// deleted.
 #[test]
 fn two_replicas_of_a_quorum_are_refused_by_their_names() {
     let disk = MemDisk::new();
     several_blocks(&disk);
     let disk = crash_process(&disk);
-    // StateFileSet { shards: 1, set: 99 }, and two state records:
+    // StateLogSet { shards: 1, set: 99 }, and two state records:
     // { quorum: 1024, replica, start, membership, segments: [{ number, first_index }] }
     let mut payload = vec![0x0a, 4, 8, 1, 0x10, 99];
     for replica in [7, 8] {
         payload.extend([0x12, 15, 8, 0x80, 8, 0x10, replica, 0x42, 0, 0x4a, 0, 0x52, 4, 8, 1, 0x10, 1]);
     }
     forge_state(&disk, 1, &payload);
-    let before = state_files(&disk);
+    let before = state_logs(&disk);
     let refused = mq_log::open(disk.clone(), small_options(1, 9));
     assert!(matches!(refused, Err(OpenError::TwoReplicas { quorum: PARTITION, .. })), "{refused:?}");
-    assert_eq!(state_files(&disk), before);
+    assert_eq!(state_logs(&disk), before);
 }
 
 #[test]
-fn a_state_file_of_a_newer_format_is_refused_with_its_version() {
+fn a_state_log_of_a_newer_format_is_refused_with_its_version() {
     let disk = SizedLog::empty().disk;
     forge_state(&disk, 4, &[]);
     let refused = mq_log::open(disk, defaults());
@@ -225,7 +225,7 @@ fn an_unwritten_block_that_was_never_synced_is_a_torn_end_even_before_a_good_one
 }
 
 #[test]
-fn other_files_beside_the_state_files_are_left_alone() {
+fn other_files_beside_the_state_logs_are_left_alone() {
     let mut log = SizedLog::empty();
     for name in ["state/0/01.a", "state/0/1.bak"] {
         log.disk.create(Path::new(name)).expect("it is new");
@@ -235,7 +235,7 @@ fn other_files_beside_the_state_files_are_left_alone() {
 }
 
 #[test]
-fn the_state_files_of_all_shards_are_read_and_needed() {
+fn the_state_logs_of_all_shards_are_read_and_needed() {
     let disk = MemDisk::new();
     for (number, mut shard) in (0..).zip(open(&disk, small_options(2, 1))) {
         assert_eq!(shard.store.shard().0, number);

@@ -46,7 +46,7 @@ fn a_round_of_entries_takes_one_sync_per_replica() {
 }
 
 #[test]
-fn a_vote_syncs_both_copies_of_the_state_file() {
+fn a_vote_syncs_both_copies_of_the_state_log() {
     let mut store = fresh(&MemDisk::new());
     let mut model = create(&mut store, PARTITION);
     let write = ReplicaWrite { vote: Some(vote(2)), ..model.write() };
@@ -148,7 +148,7 @@ fn a_full_segment_takes_more_entries_while_the_disk_is_full() {
 }
 
 #[test]
-fn a_state_file_that_cannot_be_compacted_on_a_full_disk_keeps_growing() {
+fn a_state_log_that_cannot_be_compacted_on_a_full_disk_keeps_growing() {
     let name = |disk: &MemDisk| files(disk, "state/0");
     let vote_until = |disk: &MemDisk, store: &mut ShardStore<MemDisk>, model: &mut Model, votes: u64| {
         for _ in 0..votes {

@@ -52,7 +52,7 @@ fn a_round_reports_the_bytes_that_it_wrote_to_all_files() {
 fn sixteen_files_become_durable_by_one_sync() {
     let mut log = SizedLog::empty();
     let report = log.store.persist_round((2000..2016).map(creation).collect()).expect("nothing fails");
-    assert_eq!(report.syncs, 3, "the other two are those of the state file");
+    assert_eq!(report.syncs, 3, "the other two are those of the state log");
     assert_eq!(log.disk.unsynced(), []);
 }
 
@@ -160,7 +160,7 @@ fn a_state_record_is_allocated_for_all_segments_that_its_write_begins() {
 }
 
 #[test]
-fn a_state_file_is_compacted_only_once_it_has_four_times_its_first_size() {
+fn a_state_log_is_compacted_only_once_it_has_four_times_its_first_size() {
     let mut log = SizedLog::with(Options { state_log_size_bytes_max: 0, ..defaults() });
     log.vote();
     let file = Path::new("state/0/2.a");

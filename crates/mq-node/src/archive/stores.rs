@@ -141,7 +141,9 @@ impl Stores {
             collect_interval_ms: options.collect_interval_ms,
             images,
             remote: RemoteReader::new(
-                memory.limit().fit(RemoteReader::USUAL_CACHE_BYTES, crate::memory::shares::TIERED_READS),
+                memory
+                    .limit()
+                    .fit(RemoteReader::USUAL_CACHE_BYTES, crate::memory::shares::TIERED_READS_DIVISOR),
             ),
             failures,
             unreported: Mutex::default(),

@@ -54,7 +54,7 @@ impl MemoryLimit {
     /// Limits what the kernel holds for a client that does not read. Otherwise that is up to 4 MiB for each connection,
     /// which no budget counts. If the system refuses, the connection only takes more memory.
     pub fn limit_unsent_bytes(self, socket: &TcpStream) {
-        let bytes_max = self.fit(UNSENT_BYTES_MAX, shares::UNSENT_BYTES).max(UNSENT_BYTES_MIN);
+        let bytes_max = self.fit(UNSENT_BYTES_MAX, shares::UNSENT_BYTES_DIVISOR).max(UNSENT_BYTES_MIN);
         _ = mq_platform::platform().limit_unsent_bytes(socket.as_fd(), bytes_max as u32);
     }
 

@@ -14,7 +14,8 @@
 //! could all be full together would be too small for any single workload. The assertions at the end check what must hold
 //! regardless: the shares add up to the limit, and each cap fits into its share.
 //!
-//! The constants without `PARTS` in their names are divisors for [`MemoryLimit::fit`](super::MemoryLimit::fit).
+//! [`MemoryLimit::fit`](super::MemoryLimit::fit) divides the limit by the other constants. Dividing by a `…_DIVISOR` gives a
+//! size in bytes. Dividing by a `BYTES_PER_…`, the bytes of the limit for each item, gives a number of items.
 
 use mq_model::pressure::{FLOOR_DIVISOR, StateKind};
 
@@ -46,17 +47,17 @@ pub const ALL_STATE_PARTS: usize = STATE_PARTS + STATE_FROM_POOL_PARTS;
 /// The limit of one kind of state; `None`: only config keys and the total limit it.
 pub const fn state_parts(kind: StateKind) -> Option<usize> {
     match kind {
-        // `PARTITION` and `QUEUE_PARTITION` are defaults, which an operator may raise.
+        // `BYTES_PER_PARTITION` and `BYTES_PER_QUEUE_PARTITION` are defaults, which an operator may raise.
         StateKind::Partitions => None,
         // Known producers can still grow to four times their size, by remembering more batches.
         StateKind::Producers => Some(24),
         // Two aborted transactions for each KiB of this share; applications abort rarely.
         StateKind::Aborts => Some(8),
-        // More than one partition can have at `QUEUE_STATE`, so that this key is what limits a single queue.
+        // More than one partition can have at `QUEUE_STATE_DIVISOR`, so that this key is what limits a single queue.
         StateKind::Backlogs => Some(40),
-        // More than the locks at `LOCK`, from which on pulls only get smaller.
+        // More than the locks at `BYTES_PER_LOCK`, from which on pulls only get smaller.
         StateKind::Deliveries => Some(40),
-        // Groups and keys take about three times what they count for in `GROUP_STATE` and `IDEMPOTENCY_KEYS`.
+        // Groups and keys take about three times what they count for in `GROUP_STATE_DIVISOR` and `IDEMPOTENCY_KEYS_DIVISOR`.
         StateKind::Groups => Some(80),
         // Refusing records is drastic, so these lists may take all that the other kinds leave.
         StateKind::Segments => None,
@@ -64,92 +65,95 @@ pub const fn state_parts(kind: StateKind) -> Option<usize> {
 }
 
 /// `limits.cluster_partitions_max`. An idle replica takes 6 KiB.
-pub const PARTITION: usize = 40 * KIB;
+pub const BYTES_PER_PARTITION: usize = 40 * KIB;
 /// `limits.queue_partitions_max`. A queue takes 8 KiB in each partition.
-pub const QUEUE_PARTITION: usize = 32 * KIB;
+pub const BYTES_PER_QUEUE_PARTITION: usize = 32 * KIB;
 /// `limits.queue_state_bytes_max`, for one partition. Backlogs take twice the memory that they count for.
-pub const QUEUE_STATE: usize = 16;
+pub const QUEUE_STATE_DIVISOR: usize = 16;
 /// `groups.state_bytes_max`, for each of eight coordinators.
-pub const GROUP_STATE: usize = 64;
+pub const GROUP_STATE_DIVISOR: usize = 64;
 /// `groups.idempotency_bytes_max`, for each of eight coordinators.
-pub const IDEMPOTENCY_KEYS: usize = 128;
+pub const IDEMPOTENCY_KEYS_DIVISOR: usize = 128;
 /// The locks from which on pulls get smaller. A lock takes 400 bytes, so these take a tenth of the limit.
-pub const LOCK: usize = 4 * KIB;
+pub const BYTES_PER_LOCK: usize = 4 * KIB;
 /// The records that one queue scans ahead. Hundreds of queues may do so at once.
-pub const LOOKAHEAD_RECORD: usize = 512 * KIB;
+pub const BYTES_PER_LOOKAHEAD_RECORD: usize = 512 * KIB;
 /// The time series for plots. One takes 6 KiB, and three times as much while the file is written.
-pub const HISTORY_SERIES: usize = 200 * KIB;
+pub const BYTES_PER_HISTORY_SERIES: usize = 200 * KIB;
 
 // The pool. `Purpose` has the reserves within it.
 
 /// The default caps of batches in flight, of responses and of flow-control windows. Even idle connections keep their
 /// windows, so those get no more than this of a small limit either.
-pub const POOL_BUDGET: usize = 16;
+pub const POOL_BUDGET_DIVISOR: usize = 16;
 /// The same caps on a large machine, where a sixteenth would only lengthen queues.
-pub const LARGE_POOL_BUDGET: usize = 64;
+pub const LARGE_POOL_BUDGET_DIVISOR: usize = 64;
 /// One budget of client state, as a divisor of the pool. The broker cannot make clients give this memory back.
-pub const CLIENT_STATE_OF_POOL: usize = 4;
+pub const CLIENT_STATE_OF_POOL_DIVISOR: usize = 4;
 /// Input that AMQP connections read ahead, which only saves system calls.
-pub const READ_AHEAD: usize = 32;
+pub const READ_AHEAD_DIVISOR: usize = 32;
 
 // Buffers outside the pool.
 
 /// `log.journal_bytes`. Batches that are only in the journal are also in memory.
-pub const JOURNAL: usize = 32;
-/// The size from which a shard's state file is rewritten. Recovery holds both copies of one file in memory.
-pub const STATE_FILE: usize = 64;
+pub const JOURNAL_DIVISOR: usize = 32;
+/// The size from which a shard's state log is rewritten. Recovery holds both copies of one file in memory.
+pub const STATE_LOG_DIVISOR: usize = 64;
 /// `compaction.key_map_bytes`. A smaller map needs more passes.
-pub const KEY_MAP: usize = 32;
+pub const KEY_MAP_DIVISOR: usize = 32;
 /// `store.object_bytes`. An object is built in memory.
-pub const OBJECT: usize = 16;
+pub const OBJECT_DIVISOR: usize = 16;
 /// The blocks of tiered reads in progress.
-pub const TIERED_READS: usize = 8;
+pub const TIERED_READS_DIVISOR: usize = 8;
 /// The decompressed size of a new batch. Readers decompress a batch in one piece.
-pub const DECOMPRESSED_BATCH: usize = 32;
+pub const DECOMPRESSED_BATCH_DIVISOR: usize = 32;
 /// The entries that are cached for lagging followers, and as many that are on their way to them.
-pub const CATCH_UP: usize = 32;
+pub const CATCH_UP_DIVISOR: usize = 32;
 /// The records that wait for one peer.
-pub const PEER_RECORDS: usize = 16;
+pub const PEER_RECORDS_DIVISOR: usize = 16;
 /// The other messages that wait for one peer.
-pub const PEER_CONTROL: usize = 64;
+pub const PEER_CONTROL_DIVISOR: usize = 64;
 /// Single messages that wait to be stored.
-pub const PUBLISHED: usize = 16;
-/// Dead letters beyond `PUBLISHED`, which cannot wait for room.
-pub const DEAD_LETTERS: usize = 8;
+pub const PUBLISHED_DIVISOR: usize = 16;
+/// Dead letters beyond `PUBLISHED_DIVISOR`, which cannot wait for room.
+pub const DEAD_LETTERS_DIVISOR: usize = 8;
 /// AMQP's direct replies that wait for their consumers.
-pub const DIRECT_REPLIES: usize = 8;
+pub const DIRECT_REPLIES_DIVISOR: usize = 8;
 /// The threads of a runtime. Each has its own heap, and decodes its own batch.
-pub const RUNTIME_THREAD: usize = 64 * MIB;
+pub const BYTES_PER_RUNTIME_THREAD: usize = 64 * MIB;
 /// The reads of the log that run at once. Each holds up to 8 MiB.
-pub const LOG_READ: usize = 64 * MIB;
+pub const BYTES_PER_LOG_READ: usize = 64 * MIB;
 /// The threads that sync files. Each has a stack and a heap.
-pub const SYNC_THREAD: usize = 16 * MIB;
+pub const BYTES_PER_SYNC_THREAD: usize = 16 * MIB;
 
 // The kernel's memory, in the headroom.
 
 /// The open files of logs. Each keeps about 3 KiB of the kernel's memory from being reclaimed.
-pub const OPEN_LOG_FILE: usize = 32 * KIB;
+pub const BYTES_PER_OPEN_LOG_FILE: usize = 32 * KIB;
 
 // Connections.
 
 /// `limits.connections_max`. An idle connection takes about 8 KiB, and more with TLS.
-pub const CONNECTION: usize = 128 * KIB;
+pub const BYTES_PER_CONNECTION: usize = 128 * KIB;
 /// `limits.calls_max`. The large parts of a call are in the pool.
-pub const CALL: usize = 128 * KIB;
+pub const BYTES_PER_CALL: usize = 128 * KIB;
 /// `limits.followed_partitions_max`. One takes up to 2 KiB.
-pub const FOLLOWED_PARTITION: usize = 16 * KIB;
+pub const BYTES_PER_FOLLOWED_PARTITION: usize = 16 * KIB;
 /// A connection's reserve in a budget of client state, which is outside the pool.
-pub const CONNECTION_RESERVE: usize = 32 * KIB;
+pub const CONNECTION_RESERVE_DIVISOR: usize = 32 * KIB;
 /// The unsent bytes in one socket, which a cgroup of version 2 charges to the broker.
-pub const UNSENT_BYTES: usize = 16 * KIB;
+pub const UNSENT_BYTES_DIVISOR: usize = 16 * KIB;
 
 const _: () = {
     assert!(POOL_PARTS + STATE_PARTS + BUFFER_PARTS + CONNECTION_PARTS + HEADROOM_PARTS == PARTS_COUNT);
 
     // As many idle partitions, queues and connections as the defaults allow fit.
-    assert!(PARTS_COUNT * 6 * KIB / PARTITION + PARTS_COUNT * 8 * KIB / QUEUE_PARTITION <= ALL_STATE_PARTS);
-    assert!(PARTS_COUNT * 8 * KIB / CONNECTION <= CONNECTION_PARTS);
-    assert!(PARTS_COUNT * 3 * KIB / OPEN_LOG_FILE <= HEADROOM_PARTS / 2);
+    assert!(
+        PARTS_COUNT * 6 * KIB / BYTES_PER_PARTITION + PARTS_COUNT * 8 * KIB / BYTES_PER_QUEUE_PARTITION
+            <= ALL_STATE_PARTS
+    );
+    assert!(PARTS_COUNT * 8 * KIB / BYTES_PER_CONNECTION <= CONNECTION_PARTS);
+    assert!(PARTS_COUNT * 3 * KIB / BYTES_PER_OPEN_LOG_FILE <= HEADROOM_PARTS / 2);
 
     // No kind with a limit can take all, and the kinds that grow to their floors beyond the total do not raise the alarm.
     let mut at = 0;
@@ -160,22 +164,24 @@ const _: () = {
         at += 1;
     }
     assert!((StateKind::ALL.len() - 1) * ALL_STATE_PARTS / FLOOR_DIVISOR <= BUFFER_PARTS);
-    assert!(2 * PARTS_COUNT / QUEUE_STATE < state_parts(StateKind::Backlogs).expect("it has a limit"));
-    assert!(PARTS_COUNT * 400 / LOCK < state_parts(StateKind::Deliveries).expect("it has a limit"));
+    assert!(
+        2 * PARTS_COUNT / QUEUE_STATE_DIVISOR < state_parts(StateKind::Backlogs).expect("it has a limit")
+    );
+    assert!(PARTS_COUNT * 400 / BYTES_PER_LOCK < state_parts(StateKind::Deliveries).expect("it has a limit"));
 
     let buffers = [
-        JOURNAL,
-        STATE_FILE / 2,
-        KEY_MAP,
-        OBJECT,
-        TIERED_READS,
-        DECOMPRESSED_BATCH,
-        CATCH_UP / 2,
-        PEER_RECORDS,
-        PEER_CONTROL,
-        PUBLISHED,
-        DEAD_LETTERS,
-        DIRECT_REPLIES,
+        JOURNAL_DIVISOR,
+        STATE_LOG_DIVISOR / 2,
+        KEY_MAP_DIVISOR,
+        OBJECT_DIVISOR,
+        TIERED_READS_DIVISOR,
+        DECOMPRESSED_BATCH_DIVISOR,
+        CATCH_UP_DIVISOR / 2,
+        PEER_RECORDS_DIVISOR,
+        PEER_CONTROL_DIVISOR,
+        PUBLISHED_DIVISOR,
+        DEAD_LETTERS_DIVISOR,
+        DIRECT_REPLIES_DIVISOR,
     ];
     let mut at = 0;
     while at < buffers.len() {

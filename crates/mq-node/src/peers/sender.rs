@@ -52,10 +52,10 @@ impl Sender {
         let usual = OutboxLimits::default();
         let outbox = Outbox::new(OutboxLimits {
             control_bytes_max: memory
-                .fit(usual.control_bytes_max, shares::PEER_CONTROL)
+                .fit(usual.control_bytes_max, shares::PEER_CONTROL_DIVISOR)
                 .max(usual.packet_bytes_max),
             bulk_bytes_max: memory
-                .fit(usual.bulk_bytes_max, shares::PEER_RECORDS)
+                .fit(usual.bulk_bytes_max, shares::PEER_RECORDS_DIVISOR)
                 .max(usual.packet_bytes_max),
             ..usual
         });

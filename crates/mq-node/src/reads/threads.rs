@@ -18,7 +18,7 @@ pub(crate) struct ReadThreads {
 
 impl ReadThreads {
     pub(crate) fn new(limits: &Limits) -> ReadThreads {
-        let count = limits.memory.fit(limits.fetch_reads_max, shares::LOG_READ);
+        let count = limits.memory.fit(limits.fetch_reads_max, shares::BYTES_PER_LOG_READ);
         let own = limits.memory.is_tight().then(|| {
             let built =
                 Builder::new_current_thread().max_blocking_threads(count).thread_name("reads").build();

@@ -111,7 +111,7 @@ impl Replicas {
         let size_bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX);
         let configured_bytes = self.limits.decompressed_bytes_max;
         let fitted_bytes =
-            self.limits.memory.fit(configured_bytes, shares::DECOMPRESSED_BATCH).max(size_bytes_max);
+            self.limits.memory.fit(configured_bytes, shares::DECOMPRESSED_BATCH_DIVISOR).max(size_bytes_max);
 
         // Dead letters are copies of accepted records, and must not be refused. Only their waiver identifies them.
         let is_lowered = fitted_bytes < configured_bytes

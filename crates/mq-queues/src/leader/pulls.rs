@@ -357,7 +357,7 @@ impl Queue {
         None
     }
 
-    /// Unread records below this offset hold up the lanes of lower priority.
+    /// Unread records below this offset hold up the bands of lower priority.
     fn readable_end(&self, context: &TurnContext<'_>) -> Offset {
         if self.scan_pause.is_some() { Offset(0) } else { context.offsets.end }
     }

@@ -1,4 +1,4 @@
-//! A queue's scans: asks for them, and sorts what they find into lanes, parked records and nothing.
+//! A queue's scans: asks for them, and sorts what they find into bands, parked records and nothing.
 
 use super::context::{Output, TurnContext};
 use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
@@ -125,7 +125,7 @@ impl Queue {
         });
     }
 
-    /// Reads unread records of one lane, as far as its window has room. A limit on the length counts the others.
+    /// Reads unread records of one band, as far as its window has room. A limit on the length counts the others.
     fn read_run(
         &mut self,
         priority_level: u32,

@@ -20,7 +20,7 @@ const REPLACED: &[(&str, &str)] = &[
     ("Malformation", "ProtocolViolation"),
     ("NotALevel", "InvalidLogLevel"),
     ("Numbered", "QueuedWrite"),
-    ("OpeningMessage", "StateFileSet"),
+    ("OpeningMessage", "StateLogSet"),
     ("Outlet", "ResponseShare"),
     ("Outlook", "MembershipContext"),
     ("Parting", "LeaderHandoff"),

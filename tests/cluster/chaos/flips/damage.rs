@@ -21,7 +21,7 @@ const SEGMENT_HEADER_BYTES_MIN: u64 = 136;
 const FRAME_LENGTH_BYTES: Range<u64> = 4..8;
 /// How far after the end of a log its zeros are flipped. Recovery judges the first sectors differently from the others.
 const ZEROS_BYTES_MAX: u64 = 2_048;
-/// What each block of a state file begins with.
+/// What each block of a state log begins with.
 const STATE_BLOCK_MAGIC: &[u8] = b"mqst";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,7 +97,7 @@ impl Flip {
         }
     }
 
-    /// Whether both flips may be in the two copies of one block of a state file.
+    /// Whether both flips may be in the two copies of one block of a state log.
     fn is_in_block_of(&self, other: &Flip) -> bool {
         let is_other_copy =
             self.file != other.file && self.file.with_extension("") == other.file.with_extension("");
@@ -138,7 +138,7 @@ impl fmt::Display for Flip {
 /// The flips that outlast a round, and the kinds that come next.
 #[derive(Default)]
 pub(super) struct Damage {
-    /// The flips in state files and small files since each broker's last start.
+    /// The flips in state logs and small files since each broker's last start.
     until_start: Vec<Flip>,
     deck: Vec<Kind>,
     /// Whether the last round has hit a journal. That keeps all risk to one broker, so the next round does without.

@@ -8,7 +8,7 @@
 //!
 //! The flips hold back only where a cluster needs its operator, and where the test cannot know what it hits:
 //!
-//! - Each entry, each quorum's snapshot and each block of a state file keeps one good copy. A broker that lacks an entry
+//! - Each entry, each quorum's snapshot and each block of a state log keeps one good copy. A broker that lacks an entry
 //!   is no copy of it.
 //! - Of each quorum, at most one replica in a round is at risk: it restarts with damage that may make it lost, which
 //!   `Round::may_be_lost` lists. That replica counts as no copy of anything. Two lost replicas are a lost majority.
@@ -17,7 +17,7 @@
 //! - The zeros after the end of a log are flipped only while the broker is stopped. A running broker may be writing an
 //!   entry there, and the test could not tell whose last copy that is.
 //!
-//! Only a start writes a bad copy of a state file again. So a broker that has one restarts once more before
+//! Only a start writes a bad copy of a state log again. So a broker that has one restarts once more before
 //! `mqctl log verify`.
 
 mod clients;
@@ -98,7 +98,7 @@ fn flipped_bytes_heal_without_a_command() {
         scenario.round(round, ROUND_FLIPS_COUNT.min(flips_count - done_count));
         clients.assert_none_has_failed();
     }
-    scenario.rewrite_state_files();
+    scenario.rewrite_state_logs();
     clients.finish(&mut scenario.run);
     let summary = scenario.summary();
     scenario.run.finish_with(assert_logs_verify);
@@ -211,7 +211,7 @@ impl Scenario {
         restarted.for_each(|broker| self.damage.note_start(broker));
     }
 
-    fn rewrite_state_files(&mut self) {
+    fn rewrite_state_logs(&mut self) {
         for broker in 0..BROKERS {
             if self.damage.has_bad_state_copy(broker) {
                 stop(&mut self.run, broker);

@@ -63,7 +63,7 @@ impl Directory {
         let read =
             inspect(&OsDisk::read_only(path), Path::new(""), &mut |item| directory.note(item, &mut current));
         if read.is_err() {
-            directory.replicas.clear(); // the broker has replaced its state files meanwhile
+            directory.replicas.clear(); // the broker has replaced its state logs meanwhile
         }
         directory
     }
@@ -129,7 +129,7 @@ impl Directory {
 
     /// Checks that this broker has a sound replica of each quorum, whose voters are the replicas in `all` directories.
     pub(super) fn check_sound(&self, all: &[Directory; BROKERS]) -> Result<(), String> {
-        require(!self.replicas.is_empty(), "the state files cannot be read")?;
+        require(!self.replicas.is_empty(), "the state logs cannot be read")?;
         for quorum in all.iter().flat_map(|directory| directory.replicas.keys()) {
             let replica =
                 self.replicas.get(quorum).ok_or_else(|| format!("no replica of quorum {quorum}"))?;

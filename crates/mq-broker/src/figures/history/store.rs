@@ -118,7 +118,7 @@ impl Default for Store {
 impl Store {
     /// Lowers the number of series to what the limit allows. Those that have been idle for longest go first.
     pub(super) fn fit(&mut self, memory: MemoryLimit) {
-        self.series_max = memory.fit(SERIES_MAX, shares::HISTORY_SERIES);
+        self.series_max = memory.fit(SERIES_MAX, shares::BYTES_PER_HISTORY_SERIES);
         let mut keys = Vec::from_iter(self.series.keys().cloned());
         keys.sort_by_cached_key(|key| (key.has_subject(), Reverse(self.series[key].active_step)));
         keys.iter().skip(self.series_max).for_each(|key| self.evict(key));

@@ -1,6 +1,6 @@
 //! The tasks of one partition of a consumer: one pulls, and one sends acks while there are any.
 
-use super::{LockShare, Shared, State};
+use super::{ConsumerLocks, Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_model::config::QueueConfig;
@@ -112,7 +112,7 @@ impl Feed {
         if !state.can_take() {
             return None;
         }
-        let count_max = state.lock_share.as_ref().map_or(u64::MAX, LockShare::pull_records_max);
+        let count_max = state.consumer_locks.as_ref().map_or(u64::MAX, ConsumerLocks::pull_records_max);
         let reserve = |count| state.shared_credit.as_ref().map_or(count, |shared| shared.reserve(count));
         let pull = state.consumer.pull_records(self.id, |count| reserve(count.min(count_max)));
         state.count_locks();

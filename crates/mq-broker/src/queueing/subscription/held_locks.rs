@@ -18,7 +18,7 @@ pub(crate) struct HeldLocks {
 }
 
 /// One consumer's part of the [`HeldLocks`].
-pub(super) struct LockShare {
+pub(super) struct ConsumerLocks {
     all: Arc<HeldLocks>,
     count: u64,
 }
@@ -26,19 +26,19 @@ pub(super) struct LockShare {
 impl HeldLocks {
     /// `None` if memory is ample.
     pub(crate) fn new(memory: MemoryLimit) -> Option<Arc<HeldLocks>> {
-        let count_max = memory.fit(usize::MAX, shares::LOCK) as u64;
+        let count_max = memory.fit(usize::MAX, shares::BYTES_PER_LOCK) as u64;
         memory
             .is_tight()
             .then(|| Arc::new(HeldLocks { count_max, count: 0.into(), consumers_count: 0.into() }))
     }
 
-    pub(super) fn join(self: &Arc<Self>) -> LockShare {
+    pub(super) fn join(self: &Arc<Self>) -> ConsumerLocks {
         self.consumers_count.fetch_add(1, Ordering::Relaxed);
-        LockShare { all: Arc::clone(self), count: 0 }
+        ConsumerLocks { all: Arc::clone(self), count: 0 }
     }
 }
 
-impl LockShare {
+impl ConsumerLocks {
     pub(super) fn set(&mut self, count: u64) {
         // Atomic additions wrap, so this also subtracts.
         self.all.count.fetch_add(count.wrapping_sub(self.count), Ordering::Relaxed);
@@ -52,7 +52,7 @@ impl LockShare {
     }
 }
 
-impl Drop for LockShare {
+impl Drop for ConsumerLocks {
     fn drop(&mut self) {
         self.set(0);
         self.all.consumers_count.fetch_sub(1, Ordering::Relaxed);

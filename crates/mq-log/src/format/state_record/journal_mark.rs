@@ -1,10 +1,10 @@
-//! The part of a state file that says whether its shard has a journal, and which logs use it.
+//! The part of a state log that says whether its shard has a journal, and which logs use it.
 
 use super::stored;
 use mq_types::QuorumId;
 use std::collections::BTreeSet;
 
-/// A change of what a state file says about the journal.
+/// A change of what a state log says about the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JournalMark {
     Open(OpenJournal),

@@ -1,5 +1,5 @@
-//! The messages of a state file, generated from `proto/mq/store/v1/state_file.proto`.
+//! The messages of a state log, generated from `proto/mq/store/v1/state_log.proto`.
 
 #![expect(unreachable_pub, reason = "generated code")]
 
-include!(concat!(env!("OUT_DIR"), "/mq.store.v1.state_file.rs"));
+include!(concat!(env!("OUT_DIR"), "/mq.store.v1.state_log.rs"));

@@ -56,8 +56,7 @@ fn a_record_whose_fields_contradict_each_other_is_not_decoded() {
 #[test]
 fn a_set_whose_number_has_no_successor_is_not_decoded() {
     for (number, is_decoded) in [(u64::MAX - 1, true), (u64::MAX, false)] {
-        let block =
-            StateBlock { file_set: Some(StateFileSet { shards: 1, number }), ..StateBlock::default() };
+        let block = StateBlock { file_set: Some(StateLogSet { shards: 1, number }), ..StateBlock::default() };
         assert_eq!(StateBlock::decode(&block.encode()), is_decoded.then_some(block));
     }
 }

@@ -35,7 +35,7 @@ use crate::{
 
 /// The partitions of one connection: for each the next offset to read, and the offset before which to stop (`None`:
 /// never).
-type Share = BTreeMap<i32, (i64, Option<i64>)>;
+type Assignment = BTreeMap<i32, (i64, Option<i64>)>;
 
 /// What all connections of the bench have in common.
 struct Reading {
@@ -48,11 +48,11 @@ struct Reading {
 }
 
 pub(super) async fn run(session: &Session, args: BenchConsume) -> anyhow::Result<Exit> {
-    let shares = divide_partitions(session, &args).await?;
+    let assignments = divide_partitions(session, &args).await?;
     let setup = BenchSetup {
         bench: "consume",
         topic: args.topic.clone(),
-        connections: u16::try_from(shares.len()).expect("no more than were asked for"),
+        connections: u16::try_from(assignments.len()).expect("no more than were asked for"),
         record_size_bytes: None,
         rate: None,
     };
@@ -62,14 +62,15 @@ pub(super) async fn run(session: &Session, args: BenchConsume) -> anyhow::Result
     let Reading { args, tally, stop, .. } = &*reading;
     let work = async {
         tally.lock().began = Instant::now();
-        join_all(shares.into_iter().map(|share| Arc::clone(&reading).read(share)).collect()).await
+        join_all(assignments.into_iter().map(|assignment| Arc::clone(&reading).read(assignment)).collect())
+            .await
     };
     let interrupted = run_until_done(session, tally, ShownCount::Received, stop, args.duration, work).await?;
     report::print(session, tally, &setup, interrupted)
 }
 
 /// Divides the partitions that have records to read among the connections. Each connection gets at least one.
-async fn divide_partitions(session: &Session, args: &BenchConsume) -> anyhow::Result<Vec<Share>> {
+async fn divide_partitions(session: &Session, args: &BenchConsume) -> anyhow::Result<Vec<Assignment>> {
     let topic = match session.client.describe_topic(&args.topic).await {
         Ok(topic) => topic,
         Err(error) => {
@@ -85,25 +86,25 @@ async fn divide_partitions(session: &Session, args: &BenchConsume) -> anyhow::Re
     let places = partitions.into_iter().zip(froms.into_iter().zip(stops));
     let places: Vec<_> = places.filter(|(_, (from, stop))| stop.is_none_or(|stop| *from < stop)).collect();
     let count = places.len().min(args.connections.into());
-    let mut shares = vec![Share::new(); count];
+    let mut assignments = vec![Assignment::new(); count];
     for (turn, (partition, place)) in places.into_iter().enumerate() {
-        shares[turn % count].insert(partition, place);
+        assignments[turn % count].insert(partition, place);
     }
-    Ok(shares)
+    Ok(assignments)
 }
 
 impl Reading {
     /// Reads some partitions over one connection.
-    async fn read(self: Arc<Self>, mut share: Share) -> anyhow::Result<()> {
+    async fn read(self: Arc<Self>, mut assignment: Assignment) -> anyhow::Result<()> {
         let options = ReaderOptions {
             credit_bytes: i64::try_from(self.args.window).unwrap_or(i64::MAX),
             format: BatchFormat::KafkaV2,
             ..ReaderOptions::default()
         };
         let spec = |(&partition, &(from, _))| at_offset(&self.args.topic, &Bytes::new(), partition, from);
-        let mut reader = self.client.reader(share.iter().map(spec).collect(), options).await?;
+        let mut reader = self.client.reader(assignment.iter().map(spec).collect(), options).await?;
         let mut sequences = Sequences::new(false);
-        while !share.is_empty() {
+        while !assignment.is_empty() {
             let fetched = tokio::select! {
                 fetched = reader.next() => fetched,
                 () = self.stop.cancelled() => break,
@@ -117,12 +118,12 @@ impl Reading {
                 }
             };
             let partition = fetched.topic_partition.as_ref().map_or(0, |named| named.partition);
-            let Some((from, stop)) = share.get_mut(&partition) else { continue };
+            let Some((from, stop)) = assignment.get_mut(&partition) else { continue };
             self.count(partition, (*from, *stop), &fetched, &mut sequences);
             *from = (*from).max(fetched.next_offset);
             if stop.is_some_and(|stop| *from >= stop) {
                 reader.remove(&self.args.topic, partition);
-                share.remove(&partition);
+                assignment.remove(&partition);
             }
         }
         let missing = sequences.missing();

@@ -88,7 +88,7 @@ fn a_small_memory_limit_keeps_only_the_most_recently_active_series() {
     let mut store = Store::default();
     store.add(START, &busy(0..3));
     store.add(START + 1, &busy(1..3));
-    store.fit(MemoryLimit::new(2 * shares::HISTORY_SERIES));
+    store.fit(MemoryLimit::new(2 * shares::BYTES_PER_HISTORY_SERIES));
     store.add(START + 2, &busy(0..9));
     assert_eq!(store.series.len(), 2);
     assert_eq!([0, 1].map(|topic| fine(&store, &key(Metric::BytesIn, topic), 0..1)), ["[NaN]", "[1.0]"]);
