@@ -7,10 +7,9 @@ use std::{
 
 use mq_types::backoff::with_jitter;
 
-/// The pause, lengthened by up to a quarter at random. It never gets shorter, because a broker may have asked for it.
+/// The pause [`with_jitter`]. The hasher's keys are random, and spare programs a dependency.
 pub(crate) fn jittered(pause: Duration) -> Duration {
-    let random = RandomState::new().hash_one(()) as u16;
-    pause + (pause - with_jitter(pause, random)) / 2
+    with_jitter(pause, RandomState::new().hash_one(()) as u16)
 }
 
 #[cfg(test)]

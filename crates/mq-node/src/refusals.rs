@@ -16,8 +16,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The refusal while no leader is known, or it cannot be reached.
 pub const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
 
-/// A random part of the pause before a retry. Every retry that many callers can make at once waits for this instead of
-/// the whole pause; see [`with_jitter`].
+/// The pause [`with_jitter`], for every retry that many callers can make at once.
 #[must_use]
 pub fn jittered(pause: Duration) -> Duration {
     with_jitter(pause, rand::random())

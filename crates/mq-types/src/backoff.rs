@@ -27,12 +27,12 @@ impl Backoff {
     }
 }
 
-/// Between half of `pause` and all of it, as a uniformly distributed `random` decides.
+/// The pause, lengthened by up to a quarter, as a uniformly distributed `random` decides.
 ///
-/// Callers that one event has failed would otherwise retry at the same moments. The pause never gets longer, so deadlines
-/// and failover times that are computed from it still hold.
+/// Callers that one event has failed would otherwise retry at the same moments. The pause never gets shorter, because a
+/// broker may have asked for it.
 pub fn with_jitter(pause: Duration, random: u16) -> Duration {
-    pause - pause / 2 / u32::from(u16::MAX) * u32::from(random)
+    pause.saturating_add(pause / 4 / u32::from(u16::MAX) * u32::from(random))
 }
 
 #[cfg(test)]
@@ -40,11 +40,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jitter_covers_the_upper_half_of_a_pause() {
+    fn jitter_adds_up_to_a_quarter_of_a_pause() {
         let jittered = [0, u16::MAX / 2, u16::MAX].map(|random| with_jitter(Duration::from_secs(1), random));
-        assert_eq!(jittered.map(|pause| pause.as_millis()), [1_000, 750, 500]);
+        assert_eq!(jittered.map(|pause| pause.as_millis()), [1_000, 1_124, 1_249]);
         assert_eq!(with_jitter(Duration::ZERO, u16::MAX), Duration::ZERO);
-        assert!(with_jitter(Duration::MAX, u16::MAX) >= Duration::MAX / 2);
+        assert_eq!(with_jitter(Duration::MAX, u16::MAX), Duration::MAX);
     }
 
     #[test]

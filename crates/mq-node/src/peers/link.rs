@@ -11,6 +11,7 @@ use crate::memory::MemoryLimit;
 use crate::refusals::jittered;
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{Contact, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
+use mq_types::backoff::with_jitter;
 use mq_types::{Backoff, BrokerId, DirectoryId};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -77,7 +78,7 @@ pub(super) struct Link {
 
 /// The longest time that one failed attempt to connect takes, including the pause after it.
 pub(super) fn attempt_max(silence_max: Duration) -> Duration {
-    silence_max + Duration::from_millis(REDIAL_BACKOFF.max_ms)
+    silence_max + with_jitter(Duration::from_millis(REDIAL_BACKOFF.max_ms), u16::MAX)
 }
 
 impl Link {

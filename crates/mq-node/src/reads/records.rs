@@ -55,13 +55,14 @@ impl RecordReader<'_> {
         let deadline =
             self.caller.waits_until.unwrap_or_else(|| Instant::now() + self.node.limits.leaders_wait());
         loop {
+            let pause = jittered(RETRY_PAUSE);
             match self.try_read_span(location, wanted_count).await {
-                Err(error) if is_not_leading(&error) && Instant::now() + RETRY_PAUSE < deadline => {
+                Err(error) if is_not_leading(&error) && Instant::now() + pause < deadline => {
                     self.node.check_running()?;
                 }
                 outcome => return outcome,
             }
-            tokio::time::sleep(jittered(RETRY_PAUSE)).await;
+            tokio::time::sleep(pause).await;
         }
     }
 
