@@ -433,6 +433,14 @@ impl BrokerSession {
         &self.node().security.authority
     }
 
+    /// Waits until this broker has all the metadata that the controller has committed.
+    ///
+    /// # Errors
+    /// The controller reaches no majority.
+    pub async fn catch_up(&self) -> Result<(), Error> {
+        self.node().router.confirmed_image(&Caller::new(self.session().clone())).await.map(drop)
+    }
+
     /// What a queue stores of this client.
     pub(crate) fn acting_user(&self) -> ActingUser {
         self.authority().acting_user(self.session())

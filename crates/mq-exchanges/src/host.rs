@@ -562,7 +562,7 @@ impl VirtualHost {
     /// # Errors
     /// It reaches no majority.
     pub async fn catch_up(&self) -> Result<(), Error> {
-        self.exchanges.broker.catch_up(self.session.session()).await
+        self.session.catch_up().await
     }
 
     /// A queue or an exchange as RabbitMQ's errors name it.

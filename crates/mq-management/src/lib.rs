@@ -1,4 +1,4 @@
-//! RabbitMQ's definitions and management API, and mq's state files. This crate only translates. `mq-exchanges` and the
+//! RabbitMQ's definitions and management API. This crate only translates. `mq-exchanges` and the
 //! broker check the permissions, and make the changes.
 //!
 //! Reading order: `tables` and `fields` (JSON's values), `objects` and `users` (what both a file and a route describe),

@@ -1,7 +1,7 @@
 //! The syntax of a state file, which declares topic defaults, topics, queues, roles, users, ACLs and quotas in TOML.
 //!
 //! A file only refers to passwords. The program that opens the file reads them, so a client cannot make a broker read its
-//! own files or variables. The meaning of a file is in `mq-management`.
+//! own files or variables. The meaning of a file is in `mq-state-files`.
 
 use crate::units::config_value;
 use serde::Deserialize;

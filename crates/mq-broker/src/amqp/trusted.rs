@@ -55,11 +55,6 @@ impl TrustedBroker {
         self.queues.node.images.current()
     }
 
-    /// Waits until [`TrustedBroker::image`] has all that the controller has committed, or fails without a majority.
-    pub async fn catch_up(&self, client: &Session) -> Result<(), Error> {
-        self.queues.node.router.confirmed_image(&Caller::new(client.clone())).await.map(drop)
-    }
-
     /// The other brokers that serve no clients, as far as this broker and those that answer it can tell.
     pub fn absent_brokers(&self) -> Vec<BrokerId> {
         let contacts = self.queues.node.peers.contacts();

@@ -5,8 +5,9 @@ use crate::services::group::budget::within_budget;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
 use mq_broker::api::invalid;
-use mq_management::definitions::{self, Import, ImportOptions, StateOptions};
+use mq_management::definitions::{self, ImportOptions};
 use mq_proto::v1;
+use mq_state_files::{StateOptions, check_state};
 
 /// The memory that an export reserves before its size is known, in bytes.
 const EXPORT_BYTES: usize = 8 << 20;
@@ -18,12 +19,14 @@ pub(super) async fn import_definitions(
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let into_host = Some(request.virtual_host).filter(|name| !name.is_empty());
     let allows_collisions = request.allow_collisions || call.flags.allows_collisions;
-    let options = ImportOptions { into_host, allows_collisions, is_startup: false };
-    let mut import = Import::check(&call.broker, request.file, options).await?;
+    let options = ImportOptions {
+        into_host,
+        allows_collisions,
+        is_startup: false,
+        refuses_deletions: request.first_step == 0,
+    };
+    let import = definitions::check(&call.broker, request.file, options).await?;
     let mut next_step = not_negative("first_step", request.first_step)?;
-    if next_step == 0 {
-        import.refuse_deletions(&call.broker).await?;
-    }
     let step_count = import.steps_count();
 
     let are_losses_accepted = import.report.losses.is_empty() || request.skip_unsupported;
@@ -64,7 +67,7 @@ pub(super) async fn apply_state(
 ) -> Answer<v1::ApplyStateResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let options = StateOptions { passwords: request.passwords.into_iter().collect(), prunes: request.prune };
-    let import = Import::check_state(&call.broker, request.file, options).await?;
+    let import = check_state(&call.broker, request.file, options).await?;
     let are_deletions_allowed = import.report.losses.is_empty() || request.allow_deletions;
     let may_apply = import.report.problems.is_empty() && are_deletions_allowed && !request.validate_only;
     let done_count = if may_apply { import.apply_for_a_while(&call.broker, 0).await? } else { 0 };
@@ -85,6 +88,6 @@ pub(super) async fn export_state(
 ) -> Answer<v1::ExportStateResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let export =
-        || async { Ok(v1::ExportStateResponse { file: definitions::export_state(&call.broker).await? }) };
+        || async { Ok(v1::ExportStateResponse { file: mq_state_files::export_state(&call.broker).await? }) };
     within_budget(call, EXPORT_BYTES, export).await
 }

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::failure::{Failure, Outcome};
 use super::messages::Answer;
-use crate::definitions::{self, Import, ImportOptions};
+use crate::definitions::{self, ImportOptions};
 use serde_json::json;
 
 /// A refusal names so many items.
@@ -21,8 +21,9 @@ pub(super) async fn import(call: &Call<'_>, host: Option<&str>) -> Outcome {
         into_host: host.map(str::to_owned),
         allows_collisions: call.has_flag("allow-collisions"),
         is_startup: false,
+        refuses_deletions: false,
     };
-    let import = Import::check(call.session, call.request.body.clone(), options).await?;
+    let import = definitions::check(call.session, call.request.body.clone(), options).await?;
     let report = &import.report;
     if !report.problems.is_empty() {
         return Err(refusal(&report.problems, "nothing was imported"));

@@ -4,6 +4,7 @@
 
 use crate::fields::Fields;
 use mq_broker::api::{Error, invalid};
+use mq_state_files::Place;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -11,8 +12,6 @@ use std::fmt;
 
 /// The longest item, in bytes.
 const ITEM_BYTES_MAX: usize = 1 << 20;
-/// Longer names are cut in a place.
-const SHOWN_CHARS_MAX: usize = 80;
 
 /// The top level of a file.
 pub(super) struct File<'text> {
@@ -26,15 +25,6 @@ pub(super) struct File<'text> {
 pub(super) struct Item<'text> {
     pub(super) place: Place,
     json: &'text RawValue,
-}
-
-/// Where something stands in a file: `line 7, queues[2] "orders"`.
-#[derive(Clone, Debug)]
-pub(super) struct Place {
-    line: usize,
-    pub(super) section: &'static str,
-    index: Option<usize>,
-    name: Option<String>,
 }
 
 impl<'text> File<'text> {
@@ -61,7 +51,7 @@ impl<'text> File<'text> {
     /// A member that is no section.
     pub(super) fn member(&self, name: &'static str) -> Option<Item<'text>> {
         let json = *self.members.get(name)?;
-        Some(Item { place: Place { line: self.line_of(json), section: name, index: None, name: None }, json })
+        Some(Item { place: Place::new(self.line_of(json), name, None), json })
     }
 
     /// The items of a section. A missing one has none.
@@ -74,7 +64,7 @@ impl<'text> File<'text> {
             Some(Item { place, json }) => serde_json::from_str(json.get()).map_err(|_| place)?,
         };
         Ok(all.into_iter().flatten().enumerate().map(move |(index, json)| Item {
-            place: Place { line: self.line_of(json), section, index: Some(index), name: None },
+            place: Place::new(self.line_of(json), section, Some(index)),
             json,
         }))
     }
@@ -119,7 +109,9 @@ impl Item<'_> {
     pub(super) fn fields(&mut self) -> Result<Fields, Error> {
         let fields = Fields::of("item", self.json()?)?;
         let name = ["name", "user", "destination"].into_iter().find_map(|field| fields.get(field)?.as_str());
-        self.place.name = name.map(|name| name.chars().take(SHOWN_CHARS_MAX).collect());
+        if let Some(name) = name {
+            self.place.set_name(name);
+        }
         Ok(fields)
     }
 
@@ -128,27 +120,5 @@ impl Item<'_> {
             return Err(invalid("item", format_args!("it has more than {ITEM_BYTES_MAX} bytes")));
         }
         serde_json::from_str(self.json.get()).map_err(|error| invalid("item", error))
-    }
-}
-
-impl Place {
-    /// The place of what the file as a whole stands for.
-    pub(super) fn of_file(section: &'static str) -> Place {
-        Place { line: 1, section, index: None, name: None }
-    }
-
-    /// The place of an item of a state file.
-    pub(super) fn named(line: usize, section: &'static str, name: &str) -> Place {
-        Place { line, section, index: None, name: Some(name.chars().take(SHOWN_CHARS_MAX).collect()) }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}, {}", self.line, self.section)?;
-        if let Some(index) = self.index {
-            write!(f, "[{index}]")?;
-        }
-        self.name.as_ref().map_or(Ok(()), |name| write!(f, " {name:?}"))
     }
 }

@@ -1,10 +1,9 @@
 //! Checks a whole file against the cluster, and turns it into steps. Nothing is changed.
 
 use super::ImportOptions;
-use super::file::{File, Place};
+use super::file::File;
 use super::plan_topology::TopologyPlan;
 use super::plan_users::UsersPlan;
-use super::report::Report;
 use super::steps::{Action, Step};
 use super::unlisted;
 use crate::fields::Fields;
@@ -12,6 +11,7 @@ use mq_broker::BrokerSession;
 use mq_broker::amqp::stored;
 use mq_broker::api::Error;
 use mq_exchanges::refusal::Refusal;
+use mq_state_files::{Place, Report};
 use std::collections::BTreeSet;
 
 /// The sections that belong to no single virtual host.
@@ -105,7 +105,7 @@ impl Plan {
 pub(super) fn plan(
     session: &BrokerSession,
     bytes: &[u8],
-    ImportOptions { into_host, allows_collisions, is_startup }: ImportOptions,
+    ImportOptions { into_host, allows_collisions, is_startup, .. }: ImportOptions,
 ) -> Result<(Vec<Step>, Report), Error> {
     let mut plan = Plan { allows_collisions, is_startup, ..Plan::default() };
     let text = mq_types::text::decode(bytes).map_err(|error| error.to_string());

@@ -1,6 +1,6 @@
 //! Checks the virtual hosts, policies, exchanges, queues and bindings of a file.
 
-use super::file::{File, Place};
+use super::file::File;
 use super::plan::{Plan, Problem};
 use super::steps::{Action, NewBinding};
 use crate::fields::Fields;
@@ -14,6 +14,7 @@ use mq_exchanges::{
     Declared, Exchanges, Inspector, Via, VirtualHost, check_binding, check_policy, find_exchange,
     has_exchange_type,
 };
+use mq_state_files::Place;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

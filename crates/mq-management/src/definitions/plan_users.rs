@@ -1,21 +1,19 @@
 //! Checks the users and the permissions of a file. What would give a user more than it had is left out.
 
-use super::file::Place;
 use super::namesakes::{Identity, identify, subjects_by_common_name};
 use super::plan::{Plan, Problem};
-use super::report::Report;
 use super::steps::{Action, Step};
 use crate::fields::Fields;
 use crate::topic_permissions::read_topic_permission;
 use crate::users::{NewPassword, read_hash, read_password, read_permission};
 use mq_broker::BrokerSession;
 use mq_broker::access::{
-    ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, PasswordKeys, PutUser, SetPermission,
-    SetTopicPermission,
+    ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, PasswordKeys, PutUser, SetPermission, SetTopicPermission,
 };
 use mq_broker::amqp::RABBITMQ_ACCESS;
 use mq_broker::api::Error;
 use mq_broker::auth::InvalidHash;
+use mq_state_files::Place;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,8 +21,6 @@ use std::sync::Arc;
 /// image from anywhere, so the clients of a service that loads definitions at startup rely on it.
 const GUEST: &str = "guest";
 const KNOWN_TAGS: [&str; 5] = [ADMINISTRATOR_TAG, "impersonator", "management", "monitoring", "policymaker"];
-const FIRST_USER: &str = "the first user turns enforcement on, so every client must then log in";
-const NOT_ENFORCED: &str = "authentication and permissions take effect only after `mqctl auth enforce`";
 const NEEDS_ADMINISTRATOR: &str = "only an administrator can create users; log in as one, or import with `mqctl --local DATA_DIR` on a broker's machine";
 
 /// The users of a file, beside those of the cluster.
@@ -150,7 +146,7 @@ impl<'a> UsersPlan<'a> {
                            NAME --role admin`";
             plan.report.problem(&"users", &problem);
         }
-        note_mode(self.session, &mut plan.report);
+        plan.report.note_mode(self.session);
     }
 
     pub(super) fn topic_permission(
@@ -297,14 +293,6 @@ impl<'a> UsersPlan<'a> {
 /// The name of a topic permission among those of its virtual host.
 fn topic_permission_name(user: &str, exchange: &str) -> String {
     format!("{user}\0{exchange}")
-}
-
-/// Says when the users and permissions of a file take effect, unless logins are enforced already.
-pub(super) fn note_mode(session: &BrokerSession, report: &mut Report) {
-    if session.authority().mode() != Mode::Enforce {
-        let has_users = !session.image().access.users.is_empty();
-        report.note(&"users", &if has_users { NOT_ENFORCED } else { FIRST_USER });
-    }
 }
 
 fn has_password(fields: &Fields, password: Option<&NewPassword>, text: &str) -> bool {

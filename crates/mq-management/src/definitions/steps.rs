@@ -1,22 +1,17 @@
-//! Carries out the steps of an import. Those of one section run side by side, so that they share the controller's syncs.
+//! The steps of an import of definitions.
 
-use super::file::Place;
-use super::state::StateAction;
 use crate::topic_permissions::set_topic_permission;
 use crate::users::{NewPassword, put_user, set_permission};
-use futures::future::try_join_all;
+use futures::future::BoxFuture;
 use mq_amqp_wire::Table;
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Change, HostPermission, TopicPermission};
+use mq_broker::access::{ADMINISTRATOR_TAG, Change, HostPermission, TopicPermission};
 use mq_broker::api::{Error, invalid};
 use mq_broker::image::{Exchange, HostSettings, Policy};
 use mq_exchanges::refusal::Refusal;
 use mq_exchanges::{Destination, Exchanges, QueueDeclaration, Via, VirtualHost};
+use mq_state_files::Place;
 use mq_types::ErrorReason;
-use std::time::Instant;
-
-/// How many steps run at the same time.
-const BATCH_MAX_COUNT: usize = 500;
 
 /// One item of a file.
 pub(super) struct Step {
@@ -37,7 +32,6 @@ pub(super) enum Action {
     Queue(String, QueueDeclaration),
     Binding(NewBinding),
     Access(Change),
-    State(StateAction),
 }
 
 pub(super) struct NewBinding {
@@ -50,46 +44,25 @@ pub(super) struct NewBinding {
 
 impl Action {
     pub(super) fn makes_administrator(&self) -> bool {
-        match self {
-            Action::User(_, tags, _) => tags.iter().any(|tag| tag == ADMINISTRATOR_TAG),
-            Action::State(StateAction::User(user)) => {
-                user.roles.iter().flatten().any(|role| role == ADMIN_ROLE)
-            }
-            _ => false,
-        }
+        matches!(self, Action::User(_, tags, _) if tags.iter().any(|tag| tag == ADMINISTRATOR_TAG))
     }
 }
 
-/// Carries out batches of steps from `next` on, until the deadline has passed. Returns the number of the next step.
-pub(super) async fn apply(
-    session: &BrokerSession,
-    steps: &[Step],
-    mut next: usize,
-    deadline: Instant,
-) -> Result<usize, Error> {
-    let exchanges = Exchanges::of(session)?;
-    while let Some(first) = steps.get(next) {
-        let kind = |step: &Step| {
-            let phase = if let Action::State(action) = &step.action { Some(action.phase()) } else { None };
-            (step.place.section, step.action.makes_administrator(), phase)
-        };
-        let count =
-            steps[next..].iter().take(BATCH_MAX_COUNT).take_while(|step| kind(step) == kind(first)).count();
-        let batch =
-            steps[next..next + count].iter().map(|step| {
-                let host = VirtualHost::open(&exchanges, session, &step.host).via(Via::Import);
-                async move {
-                    apply_one(session, &host, &step.action).await.map_err(|refusal| failure(step, refusal))
-                }
-            });
-        try_join_all(batch).await?;
-
-        next += count;
-        if Instant::now() >= deadline {
-            break;
-        }
+impl mq_state_files::Step for Step {
+    fn kind(&self) -> (&'static str, u8) {
+        (self.place.section, 0)
     }
-    Ok(next.min(steps.len()))
+
+    fn makes_administrator(&self) -> bool {
+        self.action.makes_administrator()
+    }
+
+    fn apply<'a>(&'a self, session: &'a BrokerSession) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let host = VirtualHost::open(&Exchanges::of(session)?, session, &self.host).via(Via::Import);
+            apply_one(session, &host, &self.action).await.map_err(|refusal| failure(self, refusal))
+        })
+    }
 }
 
 async fn apply_one(session: &BrokerSession, host: &VirtualHost, action: &Action) -> Result<(), Refusal> {
@@ -116,7 +89,6 @@ async fn apply_one(session: &BrokerSession, host: &VirtualHost, action: &Action)
             host.set_binding(source, to, key, arguments, true).await?;
         }
         Action::Access(change) => session.access().change(change.clone(), false).await?,
-        Action::State(action) => action.apply(session).await?,
     }
     Ok(())
 }
@@ -126,11 +98,8 @@ fn failure(step: &Step, refusal: Refusal) -> Error {
     match refusal.cause {
         Some(cause) if cause.reason() != ErrorReason::InvalidRequest => *cause,
         _ => {
-            let (field, done) = match step.action {
-                Action::State(_) => ("file", "earlier changes are applied"),
-                _ => ("definitions", "the items before it are imported"),
-            };
-            invalid(field, format_args!("{}: {}; {done}", step.place, refusal.reason()))
+            let done = "the items before it are imported";
+            invalid("definitions", format_args!("{}: {}; {done}", step.place, refusal.reason()))
         }
     }
 }

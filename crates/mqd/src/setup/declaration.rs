@@ -12,9 +12,10 @@ use mq_broker::BrokerSession;
 use mq_broker::access::{APPLIED_FILES, Change};
 use mq_broker::api::Error;
 use mq_broker::auth::Hash;
-use mq_management::definitions::{Import, ImportOptions, Report, StateOptions};
+use mq_management::definitions::{self, ImportOptions};
 use mq_notation::json_record::encode_hex;
 use mq_notation::state_file::is_json;
+use mq_state_files::{Import, Report, StateOptions, check_state};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -135,13 +136,16 @@ impl Declaration {
     async fn check(&self, session: &BrokerSession) -> Result<Import, Error> {
         let file = self.text.clone().into();
         if !is_json(&self.text) {
-            return Import::check_state(session, file, self.options.clone()).await;
+            return check_state(session, file, self.options.clone()).await;
         }
         // As in RabbitMQ, definitions that are loaded at startup replace the users of the same names.
-        let options = ImportOptions { into_host: None, allows_collisions: true, is_startup: true };
-        let mut import = Import::check(session, file, options).await?;
-        import.refuse_deletions(session).await?;
-        Ok(import)
+        let options = ImportOptions {
+            into_host: None,
+            allows_collisions: true,
+            is_startup: true,
+            refuses_deletions: true,
+        };
+        definitions::check(session, file, options).await
     }
 
     fn log(&self, report: &Report) {

@@ -5,8 +5,8 @@ use crate::config::{Config, Declared};
 use anyhow::{Context, anyhow};
 use mq_broker::access::APPLIED_FILES;
 use mq_broker::{Broker, BrokerSession};
-use mq_management::definitions::StateOptions;
 use mq_notation::state_file::{self, StateFile, is_json};
+use mq_state_files::StateOptions;
 use mq_types::FindingCode;
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Compares a state file with the cluster, and turns the differences into steps.
 //!
-//! Reading order: `actions` (the steps and their order), `plan_topics`, `plan_access` with `resource`,
+//! Reading order: `actions` (the changes and their order), `step`, `plan_topics`, `plan_access` with `resource`,
 //! `plan_removals`, `export`.
 
 mod actions;
@@ -9,15 +9,14 @@ mod plan_access;
 mod plan_removals;
 mod plan_topics;
 mod resource;
+mod step;
 
-pub(super) use actions::StateAction;
 pub use export::export_state;
 
-use super::file::Place;
-use super::report::Report;
-use super::steps::{Action, Step};
-use super::{Import, catch_up_as_administrator, on_own_thread};
-use actions::ConfigChange;
+use crate::import::{Import, catch_up_as_administrator, on_own_thread};
+use crate::place::Place;
+use crate::report::Report;
+use actions::{ConfigChange, StateAction};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use mq_broker::BrokerSession;
@@ -28,6 +27,7 @@ use mq_types::ErrorReason;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Instant;
+use step::StateStep;
 
 /// How many requests the controller is asked to check at the same time.
 const CHECKS_AT_ONCE_MAX: usize = 500;
@@ -81,42 +81,40 @@ impl StatePlan<'_> {
     }
 }
 
-impl Import {
-    /// Checks a state file.
-    ///
-    /// # Errors
-    /// The client is no administrator, or the controller does not answer. What is wrong with the file is in the report.
-    pub fn check_state(
-        session: &BrokerSession,
-        file: Bytes,
-        options: StateOptions,
-    ) -> BoxFuture<'_, Result<Import, Error>> {
-        Box::pin(async move {
-            catch_up_as_administrator(session).await?;
-            let begun = Instant::now();
-            let (actions, mut report) =
-                on_own_thread(session, move |session| Ok(plan(session, &file, &options))).await?;
-            for some in actions.chunks(CHECKS_AT_ONCE_MAX) {
-                let outcomes = join_all(some.iter().map(|(_, action)| action.check(session))).await;
-                for ((place, _), outcome) in some.iter().zip(outcomes) {
-                    match outcome {
-                        Err(error) if error.reason().retriable() => return Err(error),
-                        Err(error) if error.reason() != ErrorReason::TopicExists => {
-                            report.problem(place, &error);
-                        }
-                        _ => {}
+/// Checks a state file.
+///
+/// # Errors
+/// The client is no administrator, or the controller does not answer. What is wrong with the file is in the report.
+pub fn check_state(
+    session: &BrokerSession,
+    file: Bytes,
+    options: StateOptions,
+) -> BoxFuture<'_, Result<Import, Error>> {
+    Box::pin(async move {
+        catch_up_as_administrator(session).await?;
+        let begun = Instant::now();
+        let (actions, mut report) =
+            on_own_thread(session, move |session| Ok(plan(session, &file, &options))).await?;
+        for some in actions.chunks(CHECKS_AT_ONCE_MAX) {
+            let outcomes = join_all(some.iter().map(|(_, action)| action.check(session))).await;
+            for ((place, _), outcome) in some.iter().zip(outcomes) {
+                match outcome {
+                    Err(error) if error.reason().retriable() => return Err(error),
+                    Err(error) if error.reason() != ErrorReason::TopicExists => {
+                        report.problem(place, &error);
                     }
+                    _ => {}
                 }
             }
-            if report.problems.is_empty() {
-                report_deletions(session, &actions, &mut report).await?;
-            }
-            report.close();
+        }
+        if report.problems.is_empty() {
+            report_deletions(session, &actions, &mut report).await?;
+        }
+        report.close();
 
-            let step = |(place, action)| Step { place, host: String::new(), action: Action::State(action) };
-            Ok(Import { report, steps: actions.into_iter().map(step).collect(), check_took: begun.elapsed() })
-        })
-    }
+        let steps = Vec::from_iter(actions.into_iter().map(|(place, action)| StateStep { place, action }));
+        Ok(Import::new(report, steps, begun))
+    })
 }
 
 /// Unlike in a single command, a change of a topic or queue is also questioned if it can delete only future records: a file

@@ -1,7 +1,7 @@
 //! Writes the state of the cluster as a state file. Passwords cannot be exported, since only keys are stored.
 
 use super::resource;
-use crate::definitions::{catch_up_as_administrator, on_own_thread};
+use crate::import::{catch_up_as_administrator, on_own_thread};
 use futures::future::BoxFuture;
 use mq_broker::BrokerSession;
 use mq_broker::access::{Access, Origin, Quota};

@@ -9,7 +9,7 @@ use mq_types::ErrorReason;
 use std::collections::BTreeMap;
 
 /// A single change that a state file requires.
-pub(in crate::definitions) enum StateAction {
+pub(super) enum StateAction {
     Role(String),
     User(UserChange),
     /// Rules that all allow, or all deny.
@@ -35,17 +35,17 @@ pub(in crate::definitions) enum StateAction {
 
 /// A user to create or change. `None` leaves a property as it is.
 #[derive(Default)]
-pub(in crate::definitions) struct UserChange {
+pub(super) struct UserChange {
     pub(super) name: String,
-    pub(in crate::definitions) password: Option<Password>,
-    pub(in crate::definitions) roles: Option<Vec<String>>,
+    pub(super) password: Option<Password>,
+    pub(super) roles: Option<Vec<String>>,
     /// Whether this is the user who applies the file.
     pub(super) is_caller: bool,
 }
 
 /// The configs that differ.
 #[derive(Default)]
-pub(in crate::definitions) struct ConfigChange {
+pub(super) struct ConfigChange {
     pub(super) set: BTreeMap<String, String>,
     pub(super) unset: Vec<String>,
 }
@@ -53,7 +53,7 @@ pub(in crate::definitions) struct ConfigChange {
 /// The order of the steps. Denials are added before whatever grants access and lifted after whatever revokes it, so that an
 /// interrupted run bypasses none of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::definitions) enum Phase {
+pub(super) enum Phase {
     /// Users whose only role is `admin`. A cluster accepts no other change of access before it has an administrator.
     FirstAdministrators,
     Roles,
@@ -78,7 +78,7 @@ pub(in crate::definitions) enum Phase {
 }
 
 impl StateAction {
-    pub(in crate::definitions) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> Phase {
         match self {
             StateAction::Role(_) => Phase::Roles,
             StateAction::User(user) if user.is_caller => Phase::Caller,
@@ -114,7 +114,7 @@ impl StateAction {
         }
     }
 
-    pub(in crate::definitions) async fn apply(&self, session: &BrokerSession) -> Result<(), Error> {
+    pub(super) async fn apply(&self, session: &BrokerSession) -> Result<(), Error> {
         let change = async |change| session.access().change(change, false).await;
         let applied = match self {
             StateAction::Role(name) => change(Change::CreateRole(name.clone())).await,

@@ -1,5 +1,7 @@
 //! What the check of a file has found.
 
+use mq_broker::BrokerSession;
+use mq_broker::access::Mode;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -7,6 +9,8 @@ use std::fmt::Display;
 const PROBLEMS_MAX_COUNT: usize = 100;
 /// Further losses, notes or unlisted objects are only counted.
 const REMARKS_MAX_COUNT: usize = 2_000;
+const FIRST_USER: &str = "the first user turns enforcement on, so every client must then log in";
+const NOT_ENFORCED: &str = "authentication and permissions take effect only after `mqctl auth enforce`";
 
 /// Each line begins with its place in the file.
 #[derive(Debug, Default)]
@@ -30,31 +34,43 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn problem(&mut self, place: &dyn Display, text: &dyn Display) {
+    /// Adds a problem, unless the report is full.
+    pub fn problem(&mut self, place: &dyn Display, text: &dyn Display) {
         if !self.is_full() {
             self.problems.push(format!("{place}: {text}"));
         }
     }
 
     /// Whether the rest of the file need not be checked.
-    pub(super) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.problems.len() >= PROBLEMS_MAX_COUNT
     }
 
-    pub(super) fn loss(&mut self, place: &dyn Display, text: &dyn Display) {
+    /// Adds a loss.
+    pub fn loss(&mut self, place: &dyn Display, text: &dyn Display) {
         add(&mut self.losses, &mut self.omitted_losses_count, &format_args!("{place}: {text}"));
     }
 
-    pub(super) fn note(&mut self, place: &dyn Display, text: &dyn Display) {
+    /// Adds a note.
+    pub fn note(&mut self, place: &dyn Display, text: &dyn Display) {
         add(&mut self.notes, &mut self.omitted_notes_count, &format_args!("{place}: {text}"));
     }
 
-    pub(super) fn not_listed(&mut self, object: &dyn Display) {
+    /// Says when the users and permissions of a file take effect, unless logins are enforced already.
+    pub fn note_mode(&mut self, session: &BrokerSession) {
+        if session.authority().mode() != Mode::Enforce {
+            let has_users = !session.image().access.users.is_empty();
+            self.note(&"users", &if has_users { NOT_ENFORCED } else { FIRST_USER });
+        }
+    }
+
+    /// Adds an object that the file lacks.
+    pub fn not_listed(&mut self, object: &dyn Display) {
         add(&mut self.unlisted, &mut self.omitted_unlisted_count, object);
     }
 
     /// Says where the lists are incomplete.
-    pub(super) fn close(&mut self) {
+    pub fn close(&mut self) {
         if self.is_full() {
             self.problems.push(format!("the check has ended after {PROBLEMS_MAX_COUNT} problems"));
         }

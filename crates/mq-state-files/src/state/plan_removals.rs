@@ -6,7 +6,7 @@
 use super::StatePlan;
 use super::actions::StateAction;
 use super::plan_access::{STEP_RULES_COUNT, comparable};
-use crate::definitions::file::Place;
+use crate::place::Place;
 use mq_broker::BrokerSession;
 use mq_broker::access::{Access, AlterUser, Origin, Rule, Subject, User};
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 use super::StatePlan;
 use super::actions::{ConfigChange, StateAction};
 use super::export::is_exported;
-use crate::definitions::file::Place;
+use crate::place::Place;
 use mq_broker::BrokerSession;
 use mq_broker::config::{ConfigError, GroupConfig, QueueConfig, TopicConfig};
 use mq_broker::controller::Request;

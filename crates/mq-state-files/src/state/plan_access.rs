@@ -2,8 +2,7 @@
 
 use super::actions::{StateAction, UserChange};
 use super::{StatePlan, plan_removals, resource};
-use crate::definitions::file::Place;
-use crate::definitions::plan_users::note_mode;
+use crate::place::Place;
 use mq_broker::BrokerSession;
 use mq_broker::access::{
     ADMIN_ROLE, Access, Change, CreateUser, Operation, Origin, PasswordKeys, Quota, ResourceType, Rule,
@@ -77,7 +76,7 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
         return;
     }
     check_administrators(plan, session, &before, &after);
-    note_mode(session, &mut plan.report);
+    plan.report.note_mode(session);
 }
 
 /// Refuses a file after which no administrator could log in. One without a password may have a certificate or a token, but
