@@ -203,7 +203,7 @@ fn options() -> Options {
         seed: 1,
         info: BrokerInfo { directory, ..BrokerInfo::default() },
         new_cluster_id: Some("bench".to_owned()),
-        new_cluster_level: Level::FIRST,
+        new_cluster_level: Level::OLDEST_SERVED,
         controller: mq_controller::Options::default(),
         retention_interval_ms: 60_000,
         retention_ms_default: mq_model::config::TopicConfig::RETENTION_MS_DEFAULT,

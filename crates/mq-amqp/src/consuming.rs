@@ -6,7 +6,7 @@ use crate::consumer::{ConsumeArguments, Consumer, Ended, Source, credit, held_ma
 use crate::deliveries::{DeliveryKind, LockHolder};
 use crate::outbox::Permits;
 use crate::refusal::{of_consumer, unexpected};
-use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
+use crate::replies::DIRECT_REPLY_TO;
 use crate::stream::StreamReader;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::SubscribeOptions;
@@ -44,10 +44,9 @@ impl Channel {
         if is_for_replies {
             self.check_reply_consumer(no_ack)?;
         }
-        let address = is_for_replies.then(|| client.host.open_reply_address()).flatten();
+        let address = is_for_replies.then(|| client.host.open_reply_address());
         let queue = match &address {
             Some(address) => address.name().to_owned(),
-            None if is_for_replies => declare_reply_queue(client).await?,
             None => self.queue_name(&queue)?,
         };
         let mut requested = ConsumeArguments {

@@ -1,13 +1,12 @@
 //! Direct reply-to: a client consumes replies without declaring a queue.
 
 use crate::channel::Channel;
-use crate::client::Client;
 use crate::consumer::Task;
 use crate::deliveries::{DeliveryKind, Outgoing};
 use crate::outbox::Permits;
 use mq_broker::api::Error;
+use mq_exchanges::ReplyAddress;
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
-use mq_exchanges::{QueueDeclaration, ReplyAddress};
 use mq_port::COPIES;
 
 /// The name under which a client consumes replies. Its address replaces this name in the `reply_to` of its messages.
@@ -32,13 +31,6 @@ impl Channel {
         }
         Ok(())
     }
-}
-
-/// Declares the queue that stands in for an address while brokers of level 1 may have to send replies.
-pub(crate) async fn declare_reply_queue(client: &Client) -> Result<String, Refusal> {
-    let declared =
-        QueueDeclaration { is_exclusive: true, is_auto_delete: true, ..QueueDeclaration::default() };
-    Ok(client.host.declare_queue("", Some(declared)).await?.0)
 }
 
 impl Task {

@@ -12,10 +12,10 @@ use crate::leader::{Leader, Polled};
 use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_model::archive::{FAILOVER, STANDBY, SavedPartition};
+use mq_model::archive::SavedPartition;
 use mq_model::controller::ArchiveAction;
 use mq_model::groups::{Action, SavedGroups};
-use mq_model::image::{Backup, BackupId, DAMAGE, Damage, Image};
+use mq_model::image::{Backup, BackupId, Damage, Image};
 use mq_model::store::backup::Origin;
 use mq_types::{Backoff, QuorumId};
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub(crate) async fn take(
     let image = cluster.change(ArchiveAction::Begin(token)).await?;
 
     let backup = Backup { token, ..image.catalog.attempt.clone() };
-    let roster = Roster::new(cluster, failures, image.has(DAMAGE));
+    let roster = Roster::new(cluster, failures);
     let attempt = Attempt {
         cluster,
         archive,
@@ -74,7 +74,7 @@ impl<'a> Attempt<'a> {
             self.add_records(&mut manifest).await?;
         }
         self.add_lists(&mut manifest).await?;
-        if image.has(STANDBY) && !manifest.backup.has_only_lists {
+        if !manifest.backup.has_only_lists {
             manifest.origin = Some(self.origin().await?);
         }
 
@@ -142,17 +142,13 @@ impl<'a> Attempt<'a> {
         let catalog = &image.catalog;
         let is_contested = catalog.is_contested(&claims);
         let adopted_through = catalog.adopted.iter().map(|backup| backup.number).max().unwrap_or(0);
-        let mut origin = Origin {
+        Ok(Origin {
             every_ms: catalog.schedule.every_ms,
+            keep_ms: catalog.schedule.keep_ms,
             is_contested,
+            is_retired: catalog.hand_over.is_some(),
             adopted_through,
-            ..Origin::default()
-        };
-        if image.has(FAILOVER) {
-            origin.keep_ms = catalog.schedule.keep_ms;
-            origin.is_retired = catalog.hand_over.is_some();
-        }
-        Ok(origin)
+        })
     }
 
     /// Holds end by themselves, so failures do not matter.
@@ -226,7 +222,7 @@ impl<'a> Attempt<'a> {
 
         let is_unknown = |image: &Image, damage: &Damage| !image.catalog.is_damaged(damage.id());
         let has_new = missing.iter().any(|damage| is_unknown(before, damage));
-        if has_new && (self.failures_count < REPAIRS_COUNT_MAX || !before.has(DAMAGE)) {
+        if has_new && self.failures_count < REPAIRS_COUNT_MAX {
             return Err(damage::error_of(self.archive, manifest, &missing));
         }
 

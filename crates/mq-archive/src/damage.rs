@@ -9,7 +9,7 @@ use crate::leader::Polled;
 use crate::{Archive, ArchiveError, Cluster, Manifest};
 use mq_model::archive::{ObjectId, SavedPartition};
 use mq_model::controller::{ArchiveAction, DamageChange};
-use mq_model::image::{Backup, BackupId, Catalog, DAMAGE, Damage, Fate};
+use mq_model::image::{Backup, BackupId, Catalog, Damage, Fate};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many damaged objects are downloaded in each round of the keeper, to see whether somebody has put them back.
@@ -45,9 +45,7 @@ pub(crate) async fn report(cluster: &dyn Cluster, found: &[Damage]) -> Result<()
     for damage in &new {
         tracing::error!(partition = partition_name(&image, damage.quorum()), "{}", damage.problem);
     }
-    if image.has(DAMAGE) {
-        change(cluster, DamageChange { found: new, ..DamageChange::default() }).await?;
-    }
+    change(cluster, DamageChange { found: new, ..DamageChange::default() }).await?;
     distrust(cluster, found).await;
     Ok(())
 }
@@ -89,7 +87,7 @@ pub(crate) async fn scrub(
     if let Some(newest) = catalog.backups.last() {
         match archive.manifest_despite_bad_downloads(newest.id()).await {
             Ok(manifest) => {
-                problem = problem.or(scrub_objects(cluster, archive, &manifest, stored).await?);
+                scrub_objects(cluster, archive, &manifest, stored).await?;
                 newest_manifest = Some(manifest);
             }
             Err(cause) if cause.is_damage() => {
@@ -103,15 +101,14 @@ pub(crate) async fn scrub(
     Ok(newest_manifest)
 }
 
-/// Returns the damage that the catalog cannot record, because the cluster's level is too low.
+/// Reports the objects that are missing, or else a randomly drawn one if it is damaged.
 async fn scrub_objects(
     cluster: &dyn Cluster,
     archive: &Archive,
     manifest: &Manifest,
     stored: &Inventory,
-) -> Result<Option<ArchiveError>, ArchiveError> {
+) -> Result<(), ArchiveError> {
     let mut found = missing(archive, manifest, stored);
-    let mut problem = (!found.is_empty()).then(|| error_of(archive, manifest, &found));
 
     let drawn = cluster.random() as usize % manifest.objects().count().max(1);
     let sample = manifest.objects().nth(drawn).map(|(quorum, object)| (quorum, *object));
@@ -120,10 +117,7 @@ async fn scrub_objects(
     {
         match archive.download(quorum, object).await {
             Ok(_) => {}
-            Err(error) if error.is_damage() => {
-                found.push(Damage::new(quorum, object, &error.to_string()));
-                problem = Some(error);
-            }
+            Err(error) if error.is_damage() => found.push(Damage::new(quorum, object, &error.to_string())),
             Err(error) => return Err(error),
         }
     }
@@ -132,7 +126,7 @@ async fn scrub_objects(
         archive.check_identity().await?;
         report(cluster, &found).await?;
     }
-    Ok(if cluster.image().has(DAMAGE) { None } else { problem })
+    Ok(())
 }
 
 /// Finds out which backups need each damaged object, and whether its partition still lists it. `next`: a manifest that is

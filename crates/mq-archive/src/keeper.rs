@@ -9,7 +9,6 @@ use crate::{
     Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore, succession,
 };
 use futures::future::{Either, join5, select};
-use mq_model::archive::FAILOVER;
 use mq_model::image::{Catalog, Image};
 use mq_types::Backoff;
 use mq_types::store::Store;
@@ -93,8 +92,7 @@ impl Keeper {
         loop {
             let image = self.cluster.image();
             let next_at_ms = self.cluster.now().monotonic_ms + FENCE_INTERVAL_MS;
-            if image.has(FAILOVER)
-                && image.catalog.may_be_fenced()
+            if image.catalog.may_be_fenced()
                 && let Ok(archive) = self.own_archive(&image)
             {
                 let check = pin!(succession::check_fence(&*self.cluster, &archive));

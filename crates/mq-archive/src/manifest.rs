@@ -10,9 +10,10 @@
 use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, BufMut, Bytes};
-use mq_model::archive::{Object, PACKS, SavedPartition};
+use mq_model::archive::{Object, SavedPartition};
 use mq_model::groups::SavedGroup;
 use mq_model::image::{Backup, BackupId, Image, Topic};
+use mq_model::old_levels::PACKS;
 use mq_model::store::backup::{Content, Omission, Origin, Summary};
 use mq_types::store::StoreError;
 use mq_types::{Level, Levels, QuorumId};

@@ -10,7 +10,6 @@ pub use plan::{RestorePlan, plan_restore};
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, saved};
 use mq_model::api::{self, Error};
-use mq_model::archive::TRANSFERS;
 use mq_model::controller::{self, ArchiveAction, FinishRestore, NewGaps, RestoredPartition};
 use mq_model::groups::{Action, SavedGroup};
 use mq_model::image::{Gap, Image, Restore, Topic};
@@ -89,8 +88,7 @@ impl<'a> Run<'a> {
 
     /// How many brokers share the work.
     pub(crate) fn brokers_count(&self) -> usize {
-        let image = self.cluster.image();
-        if image.has(TRANSFERS) { image.brokers.len() } else { 1 }
+        self.cluster.image().brokers.len()
     }
 
     pub(crate) fn loaders(

@@ -19,7 +19,6 @@ pub use prospects::{Prospects, Rival, promotion_prospects};
 use crate::cluster::partition_name;
 use crate::restore::Run;
 use crate::{Archive, ArchiveError, Cluster, Manifest};
-use mq_model::archive::FAILOVER;
 use mq_model::controller::{ArchiveAction, BeginStep, Recopy, StepAction, StepChange};
 use mq_model::image::{Image, Restore, Standby};
 use mq_types::{Index, QuorumId};
@@ -175,7 +174,7 @@ async fn replace_silent(
 ) -> Result<(), ArchiveError> {
     let image = cluster.image();
     let error = survey.silent.values().next().expect("the caller has found a silent partition");
-    if !image.has(FAILOVER) || (standby.has_ended && !standby.is_promotion_forced()) {
+    if standby.has_ended && !standby.is_promotion_forced() {
         return Err(error.clone());
     }
     if !standby.is_promotion_forced() {

@@ -6,7 +6,6 @@
 //! which the primary polls.
 
 use crate::{Archive, ArchiveError, Cluster};
-use mq_model::archive::FAILOVER;
 use mq_model::controller::ArchiveAction;
 use mq_model::image::{Image, Predecessor, Successor};
 use mq_types::store::{Store, StoreError};
@@ -75,7 +74,7 @@ pub async fn find_new_notice(archive: &Archive, image: &Image) -> Result<Option<
 }
 
 fn weightiest_news(image: &Image, notices: Vec<Successor>) -> Option<Successor> {
-    let news = notices.into_iter().filter(|notice| image.has(FAILOVER) && image.catalog.is_news(notice));
+    let news = notices.into_iter().filter(|notice| image.catalog.is_news(notice));
     news.max_by_key(|notice| (notice.fences, notice.at_ms))
 }
 

@@ -5,7 +5,6 @@ use crate::diagnosis::survey::Surveyor;
 use futures::TryFutureExt;
 use futures::future::{OptionFuture, join_all};
 use mq_auth::Session;
-use mq_model::Feature;
 use mq_node::REPORT_WAIT;
 use mq_node::forward::{Call, Leader};
 use mq_types::{BrokerId, Term};
@@ -43,7 +42,6 @@ impl Surveyor {
     pub(crate) async fn ask_each<C: Call>(
         &self,
         session: &Session,
-        feature: Feature,
         mut requests: BTreeMap<BrokerId, C>,
         own_reply: impl Future<Output = Result<C::Reply, Error>>,
     ) -> Answers<(BrokerId, C::Reply)> {
@@ -53,7 +51,7 @@ impl Surveyor {
         }));
         let others = requests.into_iter().map(|(broker, request)| async move {
             let wait = REPORT_WAIT + self.node.forwarding.round_trip(broker);
-            (broker, in_time(wait, self.ask_other(session, feature, broker, request)).await)
+            (broker, in_time(wait, self.ask_other(session, broker, request)).await)
         });
         let (own, others) = tokio::join!(own, join_all(others));
         let mut answers = Answers { items: Vec::new(), unanswered: BTreeMap::new() };
@@ -69,17 +67,12 @@ impl Surveyor {
     async fn ask_other<C: Call>(
         &self,
         session: &Session,
-        feature: Feature,
         broker: BrokerId,
         request: C,
     ) -> Result<C::Reply, String> {
         if !self.node.forwarding.is_connected(broker) {
             return Err(format!("broker {} cannot reach it", self.node.meta.broker_id));
         }
-        self.node.images.current().require(feature).map_err(|error| match error {
-            Error::InvalidRequest { problem, .. } => problem,
-            error => error.to_string(),
-        })?;
         let to = Leader { broker, term: Term(0) };
         let outcome = async { self.node.forwarding.send(to, session, request).await?.await }.await;
         // The errors of forwarding speak of a leader.

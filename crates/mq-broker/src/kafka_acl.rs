@@ -6,10 +6,7 @@ mod import;
 
 pub use import::Import;
 
-use mq_model::access::{
-    KAFKA_ACLS, KAFKA_OPERATIONS, Operation, Origin, Resource, ResourceType, Rule, Subject,
-};
-use mq_model::image::Image;
+use mq_model::access::{Operation, Origin, Resource, ResourceType, Rule, Subject};
 
 // The types of patterns.
 const LITERAL: i8 = 3;
@@ -71,19 +68,16 @@ fn to_kafka<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
     table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
 }
 
-/// Below the level that has the operation, to allow DescribeConfigs is to allow Describe, which includes it.
-pub fn operation_of(image: &Image, number: i8, is_denied: bool) -> Option<Operation> {
-    match from_kafka(&OPERATIONS, number)? {
-        Operation::DescribeConfigs if !is_denied && !image.has(KAFKA_OPERATIONS) => Some(Operation::Describe),
-        operation => Some(operation),
-    }
+/// The operation that has this number in Kafka's protocol.
+pub fn operation_of(number: i8) -> Option<Operation> {
+    from_kafka(&OPERATIONS, number)
 }
 
 /// The rule for an ACL. The controller still has to validate its names.
 ///
 /// # Errors
 /// Why no rule can express the ACL.
-pub fn to_rule(image: &Image, acl: Acl) -> Result<Rule, &'static str> {
+pub fn to_rule(acl: Acl) -> Result<Rule, &'static str> {
     let subject = match acl.principal.split_once(':') {
         Some(("User", name)) if !name.starts_with("role:") => name.to_owned(),
         Some(("Role", name)) => format!("role:{name}"),
@@ -91,7 +85,7 @@ pub fn to_rule(image: &Image, acl: Acl) -> Result<Rule, &'static str> {
     };
     let kind = from_kafka(&RESOURCE_TYPES, acl.resource_type);
     let kind = kind.ok_or("ACLs are supported only for topics, groups, transactional ids and the cluster")?;
-    let operation = operation_of(image, acl.operation, acl.permission_type == DENY);
+    let operation = operation_of(acl.operation);
     let operation = operation.ok_or(
         "mq does not support this operation: delegation tokens and two-phase commit are unavailable",
     )?;
@@ -113,14 +107,13 @@ pub fn to_rule(image: &Image, acl: Acl) -> Result<Rule, &'static str> {
     if ![ALLOW, DENY].contains(&acl.permission_type) || acl.host.is_empty() {
         return Err("expected the permission allow or deny, for a host or for *");
     }
-    let origin = if image.has(KAFKA_ACLS) { Origin::Kafka } else { Origin::Unrecorded };
     Ok(Rule {
         subject,
         resource: Resource { kind: kind.into(), name, is_prefix },
         operation: operation.into(),
         deny: acl.permission_type == DENY,
         host: if acl.host == WILDCARD { String::new() } else { acl.host },
-        origin: origin.into(),
+        origin: Origin::Kafka.into(),
     })
 }
 

@@ -47,14 +47,13 @@ pub use metadata::KeyMoves;
 pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_controller::Options as ControllerOptions;
-pub use mq_engine::partition::RESUMING_PRODUCERS;
 pub use mq_engine::{ELECTION_TIMEOUT_MS, PartitionView};
 pub use mq_groups::client::membership;
 pub use mq_groups::{
     KEY_BYTES_MAX, KEY_WINDOW_MS_MAX, Options as GroupOptions, STATE_BYTES_MAX as GROUP_STATE_BYTES_MAX,
 };
 pub use mq_model::api::Isolation;
-pub use mq_model::{Feature, access, api, config, controller, groups, image, pattern, queues, shares};
+pub use mq_model::{access, api, config, controller, groups, image, pattern, queues, shares};
 pub use mq_node::health::{Finding, Severity, StartProgress};
 pub use mq_node::memory;
 pub use mq_node::{

@@ -6,7 +6,6 @@ use crate::api::{Error, Produced};
 use crate::clients::quotas;
 use futures::future::BoxFuture;
 use mq_auth::{Meter, Session};
-use mq_model::config::TopicConfig;
 use mq_node::forward::Caller;
 use mq_node::{Append, Metrics, Node, TopicPartition, WhenFull, deadline_after, routing};
 use mq_types::Offset;
@@ -65,10 +64,6 @@ impl QueuedBatch {
     }
 }
 
-pub(crate) fn has_size_waivers(node: &Node) -> bool {
-    node.images.current().has(TopicConfig::SIZE_WAIVERS)
-}
-
 pub(crate) async fn queue_batch(
     node: &Arc<Node>,
     caller: &Caller,
@@ -90,7 +85,7 @@ pub(crate) async fn queue_batch(
     let transaction = confirmed.map(|it| it.number);
     let provenance = Provenance {
         offer: caller.offer,
-        waives_default_size_limit: caller.waives_default_size_limit && has_size_waivers(node),
+        waives_default_size_limit: caller.waives_default_size_limit,
         confirmed_after: confirmed.and_then(|it| it.after),
     };
     let append =

@@ -180,8 +180,7 @@ impl BrokerSession {
         }
     }
 
-    /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster
-    /// must have [`crate::RESUMING_PRODUCERS`].
+    /// A handle whose batches may be appended although the partition lacks their producer's batch before.
     #[must_use]
     pub fn resuming(&self, offer: mq_types::batch::Offer) -> BrokerSession {
         self.with_caller(|caller| caller.offer = Some(offer))
@@ -231,14 +230,6 @@ impl BrokerSession {
     /// See [`Image::inherited_end`].
     pub fn inherited_end(&self, partition: &mq_node::ResolvedPartition) -> mq_types::Offset {
         self.node().images.current().inherited_end(partition.quorum)
-    }
-
-    /// Checks that the cluster's level has a feature.
-    ///
-    /// # Errors
-    /// The level is too low. The error says how to raise it.
-    pub fn require_feature(&self, feature: mq_model::Feature) -> Result<(), Error> {
-        self.count_if_error(self.node().images.current().require(feature))
     }
 
     /// Waits for an image with a revision above `seen`.

@@ -27,10 +27,10 @@ use cluster::{
     advance_removals, allocate_producer_ids, begin_removal, configure_broker, create_cluster, drain_broker,
     join_broker, raise_level, register_broker, swap_voter, undrain_broker,
 };
-use mq_model::access::{Change, ROTATION};
-use mq_model::amqp::RABBITMQ_ACCESS;
+use mq_model::access::Change;
 use mq_model::controller::Reply;
 use mq_model::image::Image;
+use mq_model::old_levels::{RABBITMQ_ACCESS, ROTATION};
 use mq_types::Index;
 use queues::change_queues;
 use recovery::recover_partition;

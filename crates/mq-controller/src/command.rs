@@ -121,7 +121,7 @@ pub enum Command {
         /// The health that the broker reports. `Sound` takes back `Lost`; otherwise a better one changes nothing.
         health: ReportedHealth,
     },
-    /// A broker reports that a damaged replica is sound again. A lost one stays lost. From level 3 on.
+    /// A broker reports that a damaged replica is sound again. A lost one stays lost.
     ReplicaHealed {
         /// The replica's quorum.
         quorum: QuorumId,
@@ -171,7 +171,7 @@ pub enum Command {
     },
     /// Change brokers, or the cluster as a whole.
     Cluster(ClusterCommand),
-    /// Apply a command, and charge what it creates to a user. Needs [`mq_model::shares::SHARES`].
+    /// Apply a command, and charge what it creates to a user.
     Charged {
         /// The user; not empty.
         user: String,

@@ -20,11 +20,11 @@ use crate::placement::place_added_partitions;
 use crate::rejection::all_replicas_lost;
 use archive::plan_archive_change;
 use cluster::plan_recovery;
-use configs::{check_broker_configs, check_configs, check_late_tiering, check_min_insync_replicas};
+use configs::{check_broker_configs, check_configs, check_min_insync_replicas};
 use mq_model::api::{self, invalid};
 use mq_model::config::TopicConfig;
 use mq_model::controller::{Reply, Request};
-use mq_model::image::{Cut, Image, Topic};
+use mq_model::image::{Image, Topic};
 use mq_types::name::check_topic_name;
 use mq_types::{BrokerId, TopicId};
 use partition_count::check_partition_count;
@@ -77,7 +77,6 @@ fn plan_request(
     request: Request,
 ) -> Result<Plan, api::Error> {
     let propose = |command| Plan::Propose(Command::Cluster(command));
-    request.feature().map(|feature| image.require(feature)).transpose()?;
     Ok(match request {
         Request::Charged { user, request } => plan_charged(image, view, options, &user, *request)?,
         Request::CreateTopic { .. } | Request::AddPartitions { .. } => {
@@ -111,7 +110,6 @@ fn plan_request(
         }
         Request::ChangeAccess { change, .. } => {
             image.access.validate(&change)?;
-            change.check_level(image)?;
             propose(ClusterCommand::ChangeAccess(change))
         }
         Request::ChangeArchive { change, .. } => {
@@ -124,10 +122,7 @@ fn plan_request(
             check_broker_configs(&change, image, options)?;
             propose(ClusterCommand::ConfigureBroker(change))
         }
-        Request::RecordCuts(cuts) => {
-            image.require(Cut::FEATURE)?;
-            propose(ClusterCommand::RecordCuts(cuts))
-        }
+        Request::RecordCuts(cuts) => propose(ClusterCommand::RecordCuts(cuts)),
         Request::RecoverPartition { recovery, .. } => {
             propose(ClusterCommand::RecoverPartition(plan_recovery(recovery, image, view)?))
         }
@@ -188,7 +183,7 @@ fn plan_partitions(
                 check_chosen(image, view, chosen, partition_count, replication_factor.unwrap_or(0))?;
             }
             let replication_factor = check_replication_factor(image, options, replication_factor)?;
-            check_configs(image, options, "configs", &configs, partition_count as usize)?;
+            check_configs(options, "configs", &configs, partition_count as usize)?;
             check_min_insync_replicas("configs", &configs, replication_factor)?;
             let placement = chosen
                 .map_or_else(|| place_replicas(image, view, partition_count, replication_factor), Ok)?;
@@ -286,8 +281,7 @@ fn plan_alter_configs(
     unset: Vec<String>,
 ) -> Result<Plan, api::Error> {
     let topic = live_topic(image, "name", name, None)?;
-    check_configs(image, options, "set", &set, topic.partitions.len())?;
-    check_late_tiering(image, topic, &set)?;
+    check_configs(options, "set", &set, topic.partitions.len())?;
     let factors = topic.partitions.iter().map(|partition| partition.replication_factor);
     factors
         .chain([topic.replication_factor])

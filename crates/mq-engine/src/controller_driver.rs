@@ -14,11 +14,11 @@ use mq_controller::{
 };
 use mq_model::api::{self, Error, RETRY_SOON_MS, RequestId};
 use mq_model::controller::{ArchiveAction, ArchiveChange, Request};
-use mq_model::image::{Recovery, ReportedHealth};
+use mq_model::image::{Image, ReportedHealth};
 use mq_model::pressure::{Pressure, StateKind};
 use mq_raft::{Kind, Limits, PayloadCheck, Peer, Role};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
-use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
+use mq_types::{Body, BrokerId, EntryMeta, Index, Level, Message, QuorumId, Term};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -128,7 +128,24 @@ impl ControllerDriver {
         }
     }
 
+    /// The current image, if it is withheld because the cluster has yet to raise its level.
+    pub(crate) fn unraised_image(&self) -> Option<Arc<Image>> {
+        let image = self.controller.image();
+        let is_withheld = self.is_current && self.published_revision != Some(image.revision);
+        (is_withheld && self.is_unraised()).then(|| Arc::clone(image))
+    }
+
+    /// A new cluster gets its level together with its id.
+    fn is_unraised(&self) -> bool {
+        let image = self.controller.image();
+        !image.has_served_level() && !image.cluster_id.is_empty()
+    }
+
     fn plan(&self, request: Request, turn: &Turn) -> Result<Plan, Error> {
+        if self.is_unraised() {
+            let problem = format!("the cluster is waiting to raise its level to {}", Level::OLDEST_SERVED);
+            return Err(Error::Overloaded { problem, retry_after_ms: UNCERTAIN_RETRY_MS });
+        }
         if request.depends_on_silence()
             && let Some(broker) = self.silence.uncertain(turn.now.monotonic_ms)
         {
@@ -375,11 +392,13 @@ impl StateMachine for ControllerDriver {
             (self.view, self.silence, self.upkeep_inputs) = Default::default();
         }
         // With the image that it had when it stopped, a broker would take records for a replica that was given up since.
-        let may_miss_recovery = !status.has_reached_leader && self.controller.image().has(Recovery::FEATURE);
-        self.is_current |= (status.has_applied_current_term && !may_miss_recovery && self.is_listed(status))
-            || status.is_read_only();
+        self.is_current |=
+            (status.has_applied_current_term && status.has_reached_leader && self.is_listed(status))
+                || status.is_read_only();
         let image = self.controller.image();
-        if self.is_current && self.published_revision != Some(image.revision) {
+        // A read-only controller cannot raise the level, and its records must stay readable.
+        let may_publish = self.is_current && (!self.is_unraised() || status.is_read_only());
+        if may_publish && self.published_revision != Some(image.revision) {
             self.published_revision = Some(image.revision);
             turn.publish_image(Arc::clone(image));
         }

@@ -13,6 +13,7 @@ use crate::recovery::{OpenError, recover_machine};
 use crate::replica::Replica;
 use crate::replica_table::ReplicaTable;
 use crate::running_clock::RunningClock;
+use crate::self_raise::HeldReplicas;
 use crate::state_counts::StateCounts;
 use crate::ticks::Schedule;
 use crate::turn::{Admission, Turn};
@@ -25,7 +26,7 @@ use mq_queues::{Scan, Scanned};
 use mq_raft::Priority;
 use mq_types::healing::HealReport;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
-use mq_types::{BrokerId, QuorumId, ReplicaId, ShardId};
+use mq_types::{BrokerId, Level, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ pub struct Engine {
     pub(crate) replicas: ReplicaTable,
     /// The recovered replicas of partitions, until the first turn takes them over; `None` after that.
     unstarted: Option<Vec<RecoveredReplica>>,
+    pub(crate) held: Option<HeldReplicas>,
     /// Quorums whose replica got an input in this turn and must run at its end.
     pub(crate) touched: BTreeSet<QuorumId>,
     pub(crate) schedule: Schedule,
@@ -82,9 +84,16 @@ impl Engine {
         }
         recovered.retain(|found| found.health != ReplicaHealth::Deleted);
         let mut replicas = ReplicaTable::new(Arc::clone(&options));
+        let mut held = (options.new_cluster_level < Level::OLDEST_SERVED).then(|| HeldReplicas {
+            coordinators: Vec::new(),
+            partitions: recovered.extract_if(.., |found| found.quorum.is_partition()).collect(),
+        });
         for found in recovered.extract_if(.., |found| !found.quorum.is_partition()) {
-            let machine = recover_machine(&options, &found)?;
-            replicas.insert(Replica::recovered(&found, &options, machine));
+            let replica = Replica::recovered(&found, &options, recover_machine(&options, &found)?);
+            match held.as_mut().filter(|_| found.quorum.is_coordinator()) {
+                Some(held) => held.coordinators.push(replica),
+                None => replicas.insert(replica),
+            }
         }
         let newest_controller_replica = replicas.id(QuorumId::CONTROLLER);
         let clock = ClockGuard::new(options.clock_pause_ms, options.clock);
@@ -94,6 +103,7 @@ impl Engine {
             options,
             replicas,
             unstarted: Some(recovered),
+            held,
             touched: BTreeSet::new(),
             image: Arc::new(Image::default()),
             is_image_known: false,
@@ -306,6 +316,7 @@ impl Engine {
                 }
             }
             Input::PeerDown { broker } => self.peer_down(broker, turn.running),
+            Input::NoOlderPeer => self.raise_without_older_brokers(),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
             Input::Fitness { is_fit } => self.has_fault = !is_fit,
             Input::Memory(pressure) => self.follow_pressures(pressure, turn),
@@ -452,6 +463,7 @@ impl Engine {
                 controller.queue_due_commands(wall_ms, &status);
             }
         }
+        self.raise_if_supported(turn);
         if turn.now.monotonic_ms >= self.next_repeat_ms {
             self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);
             self.repeat_commands(turn);
@@ -467,7 +479,7 @@ impl Engine {
         Some(replica)
     }
 
-    fn controller(&mut self) -> Option<&mut ControllerDriver> {
+    pub(crate) fn controller(&mut self) -> Option<&mut ControllerDriver> {
         self.touch(QuorumId::CONTROLLER)?.machine_mut().controller_mut()
     }
 

@@ -137,6 +137,9 @@ pub enum Input {
         /// Whether it differs. If so, the broker deletes nothing by age, and leads only where no other can.
         is_skewed: bool,
     },
+    /// No broker with a version below [`mq_types::Level::OLDEST_SERVED`] has been connected for a while. The shell repeats
+    /// this for the controller's shard until it gets an image.
+    NoOlderPeer,
     /// This broker's disk or network has become worse than those of the other brokers, or has recovered.
     Fitness {
         /// If not, the broker leads only where no other can.

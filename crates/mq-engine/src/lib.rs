@@ -41,6 +41,7 @@ mod replica_table;
 mod replicas;
 mod running_clock;
 mod segments;
+mod self_raise;
 mod snapshot_schedule;
 mod state_counts;
 mod state_machine;

@@ -33,7 +33,7 @@ pub struct Options {
     /// if this broker joins one.
     pub new_cluster_id: Option<String>,
     /// The level at which a cluster begins that this broker creates. Otherwise the level that the broker has last known,
-    /// which counts if its metadata is corrupt.
+    /// by which it decides whether its replicas wait for a raise.
     pub new_cluster_level: Level,
     /// The controller's options (used by shard 0 only).
     pub controller: mq_controller::Options,

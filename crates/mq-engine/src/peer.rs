@@ -40,13 +40,13 @@ pub enum PeerMessage {
         /// The other directory's replica of quorum 0.
         replica: ReplicaId,
     },
-    /// A damaged replica asks another member for entries that it cannot read. From level 3 on.
+    /// A damaged replica asks another member for entries that it cannot read.
     EntryRequest(EntryRequest),
     /// The reply to an [`EntryRequest`].
     EntryReply(EntryReply),
-    /// A replica whose state is incomplete asks another member for its state, or gets the answer. From level 3 on.
+    /// A replica whose state is incomplete asks another member for its state, or gets the answer.
     State(StateMessage),
-    /// A shard's sign of life, for all shards of the receiver. From level 4 on.
+    /// A shard's sign of life, for all shards of the receiver.
     Pulse(Pulse),
 }
 

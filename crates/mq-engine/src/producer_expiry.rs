@@ -12,7 +12,7 @@ use crate::replica::Replica;
 use crate::replica_table::ReplicaTable;
 use crate::state_counts::StateCounts;
 use crate::turn::Turn;
-use mq_model::pressure::{Pressure, SHARED_PRESSURE, StateKind};
+use mq_model::pressure::{Pressure, StateKind};
 use mq_types::{Offset, QuorumId};
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl ProducerExpiry {
     ) -> Vec<QuorumId> {
         let now_ms = turn.running.monotonic_ms;
         let is_wanted = turn.pressures.brokers_with(Pressure::MANY_PRODUCERS).next().is_some();
-        if !is_wanted || now_ms < self.next_round_ms || !turn.image.has(SHARED_PRESSURE) {
+        if !is_wanted || now_ms < self.next_round_ms {
             return Vec::new();
         }
         self.next_round_ms = now_ms + ROUND_INTERVAL_MS;

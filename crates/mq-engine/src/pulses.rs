@@ -4,16 +4,10 @@
 
 use crate::turn::Turn;
 use crate::{Effect, PeerMessage, Pulse, Recipient};
-use mq_model::Feature;
-use mq_model::pressure::{Pressure, SHARED_PRESSURE};
-use mq_types::{BrokerId, Level, ShardId};
+use mq_model::pressure::Pressure;
+use mq_types::{BrokerId, ShardId};
 use std::collections::BTreeMap;
 
-/// Brokers of earlier levels know no pulses, and would take a sleeping leader for a dead one.
-pub(crate) const SLEEP: Feature = Feature { name: "sleeping partitions", level: Level::FOURTH };
-/// Brokers of earlier levels campaign in the order of the assignment. Two voters with the same rank would split the votes.
-const ROTATED_RANKS: Feature =
-    Feature { name: "spreading the leaders of a failed broker", level: Level::FIFTEENTH };
 /// The least time between two pulses of a shard, in ms. Pulses leave at ticks, so every third tick has one.
 const INTERVAL_MS: u64 = 250;
 /// A shard is silent when it has sent no pulse for an election timeout and so many ticks more. Time is counted in ticks,
@@ -37,8 +31,6 @@ pub(crate) struct Pulses {
     /// What followed from `heard` at the last [`Pulses::judge`].
     live: BTreeMap<BrokerId, LiveBroker>,
     next_ms: u64,
-    /// Whether all brokers rotate the order in which they replace a failed leader.
-    pub(crate) rotates_ranks: bool,
 }
 
 impl Pulses {
@@ -66,21 +58,18 @@ impl Pulses {
 
     /// Advances time by one tick, and sends this shard's pulse if that is due.
     pub(crate) fn tick(&mut self, is_fit: bool, turn: &mut Turn) {
-        self.rotates_ranks = turn.image.has(ROTATED_RANKS);
         let silent_ticks_min = turn.options.election_ticks() + EXTRA_SILENT_TICKS;
         self.heard.retain(|_, shards| {
             shards.values_mut().for_each(|(_, ticks)| *ticks += 1);
             shards.retain(|_, (_, ticks)| *ticks < silent_ticks_min);
             !shards.is_empty()
         });
-        let is_allowed = turn.image.has(SLEEP) || mq_types::planted!("pulses_sent_before_their_level");
-        if !is_allowed || turn.now.monotonic_ms < self.next_ms {
+        if !turn.image.has_served_level() || turn.now.monotonic_ms < self.next_ms {
             return;
         }
         self.next_ms = turn.now.monotonic_ms + INTERVAL_MS;
         let crate::Options { broker, shard, shards, seed, .. } = *turn.options;
-        let pressure =
-            if turn.image.has(SHARED_PRESSURE) { turn.pressures.of(broker) } else { Pressure::NONE };
+        let pressure = turn.pressures.of(broker);
         let pulse = Pulse { broker, shard, shards, seed, is_fit, pressure };
         for other in Vec::from_iter(turn.image.brokers.keys().copied().filter(|other| *other != broker)) {
             turn.push(Effect::Send { to: Recipient::Broker(other), message: PeerMessage::Pulse(pulse) });

@@ -82,6 +82,7 @@ impl Engine {
 
     /// Creates, accepts and deletes replicas of this shard, as a new image demands.
     pub(crate) fn adopt_image(&mut self, image: &Arc<Image>, turn: &mut Turn) {
+        self.start_held_replicas(turn);
         let old = std::mem::replace(&mut self.image, Arc::clone(image));
         let was_known = std::mem::replace(&mut self.is_image_known, true);
         if let Some(topic) =
@@ -95,14 +96,7 @@ impl Engine {
                 None => self.topic_purged(&old.topics[&id]),
             }
         }
-        if self.options.shard == ShardId(0)
-            && let Some(replica) = self.touch(QuorumId::CONTROLLER)
-        {
-            replica.set_desired_members(DesiredMembers {
-                assignment: image.controller_assignment.clone(),
-                voters: image.controller_voters(),
-            });
-        }
+        self.set_controller_members(image);
         // Only new orders to delete need handling. For earlier ones, `repeat_commands` reports again that the replica
         // is deleted.
         for (quorum, replicas) in &image.replicas_to_delete {
@@ -120,6 +114,16 @@ impl Engine {
         self.delete_orphans(turn);
         if !was_known {
             self.report_broker(turn);
+        }
+    }
+
+    /// Tells this shard's replica of quorum 0, if it has one, which members the image lists.
+    pub(crate) fn set_controller_members(&mut self, image: &Image) {
+        if let Some(replica) = self.touch(QuorumId::CONTROLLER) {
+            replica.set_desired_members(DesiredMembers {
+                assignment: image.controller_assignment.clone(),
+                voters: image.controller_voters(),
+            });
         }
     }
 
@@ -352,10 +356,14 @@ impl Engine {
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);
         if self.options.shard == ShardId(0) && is_stranded {
             let (broker, seed) = (self.options.broker, self.options.seed);
-            // The cluster's level is not known yet. The broker registers these endpoints once it is in.
-            let info = BrokerInfo { remoting_endpoints: Vec::new(), ..self.options.info.clone() };
+            let info = self.info_for_any_level();
             turn.command(Command::JoinBroker { broker, info, seed, replaces: self.predecessor });
         }
+    }
+
+    /// What this broker registers while older brokers may apply the command. They would drop the other endpoints.
+    pub(crate) fn info_for_any_level(&self) -> BrokerInfo {
+        BrokerInfo { remoting_endpoints: Vec::new(), ..self.options.info.clone() }
     }
 
     /// Reports the replicas as deleted that the image orders this broker to delete, and that this shard does not have
@@ -390,10 +398,7 @@ impl Engine {
         // A single broker has nobody to tell of its full disk, and the command would need room.
         let disk_full = turn.admission.disk_full && self.image.brokers.len() > 1;
         let broker = self.options.broker;
-        let mut info = BrokerInfo { disk_full, ..self.options.info.clone() };
-        if !self.image.has(BrokerInfo::REMOTING) {
-            info.remoting_endpoints.clear();
-        }
+        let info = BrokerInfo { disk_full, ..self.options.info.clone() };
         if self.image.brokers.get(&broker) != Some(&info) {
             turn.command(Command::RegisterBroker { broker, info });
         }

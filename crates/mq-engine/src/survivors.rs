@@ -1,11 +1,10 @@
 //! Decides from the replicas' own views whether a partition has lost its majority, and what is left of it.
 
 use crate::{LogEnd, PartitionView};
-use mq_model::Feature;
 use mq_model::controller::RecoverPartition;
 use mq_model::image::{Image, PartitionInfo, ReplicaInfo, ReportedHealth};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, Level, Offset, ReplicaId};
+use mq_types::{BrokerId, Offset, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Why a partition needs no recovery.
@@ -59,10 +58,6 @@ pub struct Survivors {
 pub type Answers<'view> = BTreeMap<BrokerId, Option<&'view PartitionView>>;
 
 impl Survivors {
-    /// The choice of a lost replica, which an older broker would never make the only member.
-    pub const FROM_LOST: Feature =
-        Feature { name: "a recovery from a lost replica", level: Level::FOURTEENTH };
-
     /// Chooses the replica with the longest log. The readable part of a lost replica counts too.
     ///
     /// # Errors
@@ -98,9 +93,7 @@ impl Survivors {
             return Err(HasMajority::Voters { answering, voters: voters.len() });
         }
 
-        let is_candidate = |view: &&PartitionView| {
-            is_lost(view) && view.log_end.is_some() && image.has(Survivors::FROM_LOST)
-        };
+        let is_candidate = |view: &&PartitionView| is_lost(view) && view.log_end.is_some();
         let lost = listed().filter_map(|info| view_of(info.replica)).filter(is_candidate);
         let best = least_loss(partition, &Vec::from_iter(views.iter().copied().chain(lost)));
         let survivor = best.map(|(view, _)| view.replica);

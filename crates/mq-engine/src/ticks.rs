@@ -211,6 +211,10 @@ impl Engine {
             replica.start();
             self.touched.insert(replica.quorum());
         }
+        self.start_partitions(partitions, turn);
+    }
+
+    pub(crate) fn start_partitions(&mut self, partitions: Vec<RecoveredReplica>, turn: &mut Turn) {
         for found in partitions {
             let mut replica = Replica::recovered(&found, &self.options, recover_partition(&found));
             if replica.postpone_start() {
@@ -232,7 +236,7 @@ impl Engine {
     /// Replicas that are awake act at once, and the others when they are woken.
     pub(crate) fn peer_down(&mut self, broker: BrokerId, now: Now) {
         for replica in self.replicas.all_whole_mut() {
-            replica.peer_down(broker, &self.schedule.pulses);
+            replica.peer_down(broker);
             if replica.alarm().is_due(now) {
                 self.touched.insert(replica.quorum());
             }

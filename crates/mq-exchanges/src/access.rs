@@ -7,7 +7,7 @@ use crate::replies::REPLY_ADDRESS_PREFIX;
 use crate::routing::{self, Route};
 use mq_auth::{AmqpAction, AmqpName, Permission};
 use mq_broker::access::{DEFAULT_HOST, Mode};
-use mq_broker::amqp::{ISOLATED_NAMES, needs_no_rule, queue_permission};
+use mq_broker::amqp::{needs_no_rule, queue_permission};
 use mq_broker::api::Error;
 use mq_broker::image::Image;
 
@@ -118,10 +118,9 @@ impl VirtualHost {
     }
 
     /// Whether a new queue or exchange is for RabbitMQ's users alone. A rule that allows creating it makes it a shared one.
-    pub(crate) fn isolates(&self, image: &Image, name: &AmqpName<'_>) -> bool {
+    pub(crate) fn isolates(&self, name: &AmqpName<'_>) -> bool {
         let (authority, session) = (self.session.authority(), self.session.session());
-        image.has(ISOLATED_NAMES)
-            && !needs_no_rule(name.name())
+        !needs_no_rule(name.name())
             && authority.host_has_permissions(&self.name)
             && (self.via != Via::Connection || authority.amqp(session).is_under_permissions(&self.name))
             && !authority.amqp(session).has_rule_for(Permission::amqp(AmqpAction::Create, name))

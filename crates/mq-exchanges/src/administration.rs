@@ -4,7 +4,7 @@ use crate::arguments::check_policy_definition;
 use crate::host::VirtualHost;
 use mq_auth::Permission;
 use mq_broker::access::Operation::{AlterConfigs, Read};
-use mq_broker::amqp::{MANAGEMENT, Names, PartialPattern, PolicyTarget, QueueType, hosts, stored};
+use mq_broker::amqp::{Names, PartialPattern, PolicyTarget, QueueType, hosts, stored};
 use mq_broker::api::{Error, invalid};
 use mq_broker::controller::QueueAction;
 use mq_broker::image::{Host, HostSettings, Policy};
@@ -118,7 +118,6 @@ impl Administration<'_> {
     }
 
     async fn change(self, name: &str, action: QueueAction, validate_only: bool) -> Result<(), Error> {
-        self.host.image().require(MANAGEMENT)?;
         if validate_only {
             return Ok(());
         }

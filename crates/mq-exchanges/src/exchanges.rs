@@ -9,22 +9,14 @@ use crate::routing::{
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
 use mq_auth::AmqpAction;
-use mq_broker::Feature;
 use mq_broker::amqp::{ALTERNATE_EXCHANGE, stored};
 use mq_broker::auth::Hash;
 use mq_broker::controller::QueueAction;
 use mq_broker::image::{Binding, Exchange};
-use mq_types::Level;
 
 /// Arguments of a binding that its exchange never reads only tell it from other bindings. Beyond this size, in bytes,
 /// their hash is stored instead.
 const UNREAD_ARGUMENTS_BYTES_MAX: usize = 256;
-/// An older broker would look for the arguments themselves when it removes the binding.
-const HASHED_ARGUMENTS: Feature = Feature { name: "hashed arguments of bindings", level: Level::THIRD };
-
-/// An older broker would route through such an exchange as through a fanout.
-const HASH_EXCHANGES: Feature =
-    Feature { name: "an exchange of the type x-consistent-hash", level: Level::TWELFTH };
 
 /// Where a binding leads.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +42,7 @@ impl VirtualHost {
             return Ok(());
         }
         let image = self.image();
-        let is_isolated = self.isolates(&image, &self.names(&image).exchange(&self.name, name));
+        let is_isolated = self.isolates(&self.names(&image).exchange(&self.name, name));
         let declared = Exchange { is_isolated, ..declared };
         self.change(name, QueueAction::DeclareExchange(declared.clone())).await?;
         // Another client may have declared it first. An exchange that was deleted at once was as declared.
@@ -76,7 +68,6 @@ impl VirtualHost {
         }
         self.authorize(AmqpAction::Create, "exchange", name)?;
         if routes_as(declared) == CONSISTENT_HASH {
-            self.image().require(HASH_EXCHANGES)?;
             consistent_hash::check_arguments(&arguments)?;
         }
         if let Some(alternate) = arguments.get(ALTERNATE_EXCHANGE) {
@@ -181,8 +172,8 @@ impl VirtualHost {
         let is_known = |binding: &Binding| host.is_some_and(|host| host.bindings.contains(binding));
         let is_unread =
             routes_as(&exchange) != "headers" && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
-        // A binding from before the level was raised has kept its arguments.
-        if is_unread && image.has(HASHED_ARGUMENTS) && !is_known(&binding) {
+        // A binding from before level 3 has kept its arguments.
+        if is_unread && !is_known(&binding) {
             let hash = Value::Bytes(Hash::Sha256.of(&binding.arguments).into());
             binding.arguments = Table::from_iter([("mq-sha256", hash)]).to_bytes();
         }

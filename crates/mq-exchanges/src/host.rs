@@ -16,8 +16,8 @@ use mq_auth::{AmqpAction, Permission};
 use mq_broker::access::ADMIN_ROLE;
 use mq_broker::access::Operation::{AlterConfigs, Delete, Read};
 use mq_broker::amqp::{
-    CONSUMER_TIMEOUT, CONSUMER_TIMEOUT_MS, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, ISOLATED_NAMES,
-    NAME_BYTES_MAX, Names, QueueType, isolated_topic_name, needs_no_rule, new_stamp, stored, topic_name,
+    CONSUMER_TIMEOUT, CONSUMER_TIMEOUT_MS, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, NAME_BYTES_MAX, Names,
+    QueueType, isolated_topic_name, needs_no_rule, new_stamp, stored, topic_name,
 };
 use mq_broker::api::{Error, invalid};
 use mq_broker::config::QueueConfig;
@@ -261,7 +261,7 @@ impl VirtualHost {
             self.authorize_publishing(exchange, text(DEAD_LETTER_KEY))?;
         }
         let (image, new_id) = (self.image(), self.session.new_topic_id());
-        let may_isolate = self.isolates(&image, &self.names(&image).queue(&self.name, name));
+        let may_isolate = self.isolates(&self.names(&image).queue(&self.name, name));
         let leftover = self.leftover_topic(&image, name);
         let adopted = match leftover.or_else(|| image.topic(&topic_name(&self.name, name))) {
             Some(topic)
@@ -289,7 +289,7 @@ impl VirtualHost {
             has_foreign_records: false,
             is_isolated,
             policy: String::new(),
-            stamp: adopted.and_then(|_| new_stamp(&image, self.session.session())),
+            stamp: adopted.and_then(|_| new_stamp(self.session.session())),
         };
         // An imported queue must not depend on the administrator who has imported it.
         let is_imported = self.via == Via::Import
@@ -302,7 +302,7 @@ impl VirtualHost {
     /// The topic of an earlier isolated queue in `/`, for example one restored from the trash, if the client may read it.
     fn leftover_topic<'a>(&self, image: &'a Image, name: &str) -> Option<&'a Arc<Topic>> {
         let topic = image.topic(&isolated_topic_name(&self.name, name))?;
-        let is_leftover = image.has(ISOLATED_NAMES) && topic.name != topic_name(&self.name, name);
+        let is_leftover = topic.name != topic_name(&self.name, name);
         (is_leftover && self.grants(Permission::topic(Read, &topic.name))).then_some(topic)
     }
 

@@ -203,7 +203,7 @@ impl VirtualHost {
             None => Route::default(),
         };
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
-        if route.queues.is_empty() && replies::addresses(image, message).is_empty() {
+        if route.queues.is_empty() && replies::addresses(message).is_empty() {
             if self.caught_up_at.lock().is_none_or(|at| at < received_at) {
                 return Ok(None);
             }
@@ -289,7 +289,7 @@ impl VirtualHost {
         if let Some(error) = receipts.iter().find_map(Receipt::size_error) {
             return Err(error.clone().into());
         }
-        let addresses = replies::addresses(image, message);
+        let addresses = replies::addresses(message);
         if !addresses.is_empty() {
             Box::pin(self.send_reply(&addresses, message)).await;
         }

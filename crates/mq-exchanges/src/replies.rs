@@ -9,13 +9,10 @@ use crate::message::Message;
 use crate::refusal::Refusal;
 use crate::routing;
 use futures::future::{Either, ready};
-use mq_broker::Feature;
 use mq_broker::amqp::{DirectReply, ReplyMessage};
 use mq_broker::auth::Meter;
-use mq_broker::image::Image;
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 
-const DIRECT_REPLIES: Feature = Feature { name: "direct reply-to without a queue", level: Level::SECOND };
 /// What each address begins with. The broker's id, a dot and the random part follow.
 pub const REPLY_ADDRESS_PREFIX: &str = "amq.rabbitmq.reply-to.";
 
@@ -25,8 +22,8 @@ fn broker_of(address: &str) -> Option<BrokerId> {
 }
 
 /// The addresses among a message's routing keys, with their brokers.
-pub(crate) fn addresses<'a>(image: &Image, message: &'a Message) -> Vec<(&'a str, BrokerId)> {
-    if !message.exchange.is_empty() || !image.has(DIRECT_REPLIES) {
+pub(crate) fn addresses(message: &Message) -> Vec<(&str, BrokerId)> {
+    if !message.exchange.is_empty() {
         return Vec::new();
     }
     let mut addresses = Vec::from_iter(routing::keys(message).filter_map(|key| Some((key, broker_of(key)?))));
@@ -36,13 +33,10 @@ pub(crate) fn addresses<'a>(image: &Image, message: &'a Message) -> Vec<(&'a str
 }
 
 impl VirtualHost {
-    /// A new address for replies. `None`: the cluster's level is too low, and replies need a queue.
-    pub fn open_reply_address(&self) -> Option<ReplyAddress> {
-        if !self.image().has(DIRECT_REPLIES) {
-            return None;
-        }
+    /// A new address for replies.
+    pub fn open_reply_address(&self) -> ReplyAddress {
         let (broker, random) = (self.exchanges.broker.id().0, uuid::Uuid::new_v4().simple());
-        Some(self.exchanges.mailboxes.open(&self.name, format!("{REPLY_ADDRESS_PREFIX}{broker}.{random}")))
+        self.exchanges.mailboxes.open(&self.name, format!("{REPLY_ADDRESS_PREFIX}{broker}.{random}"))
     }
 
     /// Takes the oldest replies that fit into `bytes_max`, and charges the client's quota. Returns them with their size.
@@ -57,10 +51,7 @@ impl VirtualHost {
     /// # Errors
     /// None does, or its broker cannot be reached.
     pub async fn check_reply_address(&self, address: &str) -> Result<(), Refusal> {
-        if !self.image().has(DIRECT_REPLIES) {
-            self.catch_up().await?;
-        }
-        let exists = match broker_of(address).filter(|_| self.image().has(DIRECT_REPLIES)) {
+        let exists = match broker_of(address) {
             Some(broker) => self.call_address(broker, address, None).await.await,
             None => false,
         };

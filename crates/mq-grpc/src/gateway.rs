@@ -74,11 +74,6 @@ impl Services {
         Ok(())
     }
 
-    /// Whether the cluster's level has idempotency keys.
-    pub fn has_idempotency_keys(&self) -> bool {
-        self.call.broker.keyed().are_available()
-    }
-
     /// Waits for the memory to read a body of this size.
     pub async fn admit_body(&self, size_bytes: usize) -> RequestPermit {
         self.gateway.request_budget.acquire(self.call.budget.connection(), size_bytes).await

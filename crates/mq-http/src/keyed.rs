@@ -25,16 +25,7 @@ pub(crate) struct Places {
 
 impl Keyed {
     /// `None`: the request is a plain one.
-    pub(crate) fn of(
-        services: &Services,
-        request: &Request,
-        is_atomic: bool,
-    ) -> Result<Option<Keyed>, Refusal> {
-        // Many senders of webhooks add the header unasked. They must go on working until the level is raised.
-        if !is_atomic && !services.has_idempotency_keys() {
-            return Ok(None);
-        }
-
+    pub(crate) fn of(request: &Request, is_atomic: bool) -> Result<Option<Keyed>, Refusal> {
         let key = mq_grpc::header_key(request.headers())?;
         Ok(match (key.is_empty(), is_atomic) {
             (true, false) => None,

@@ -46,7 +46,7 @@ pub(crate) async fn record(
 ) -> Result<Response, Refusal> {
     let query = Query::of(&request, &["key", "partition", "headers"])?;
     let (partition, headers) = (query.number("partition", 0..=i32::MAX)?, kept_headers(&request, &query)?);
-    let keyed = Keyed::of(services, &request, false)?;
+    let keyed = Keyed::of(&request, false)?;
     services.wait_to_produce().await;
     let (value, _) = body::read(services, request).await?;
     let key = query.bytes("key").map(Bytes::copy_from_slice);
@@ -108,7 +108,7 @@ pub(crate) async fn batch(services: &Services, request: Request, topic: String) 
     if keeps_partitions && partition.is_some() {
         return Err(Refusal::invalid("keep_partitions", "it contradicts `partition`; leave one of them out"));
     }
-    let keyed = Keyed::of(services, &request, query.get("atomic")?.unwrap_or(false))?;
+    let keyed = Keyed::of(&request, query.get("atomic")?.unwrap_or(false))?;
     services.wait_to_produce().await;
     let (body, _permit) = body::read(services, request).await?;
     let mut lines = offload::convert(body.len(), move || parse(&body, partition)).await?;

@@ -14,19 +14,6 @@ pub use arguments::{
 pub use configs::{CONSUMER_TIMEOUT_MS, DerivedConfigs};
 pub use policy::{PolicyKey, PolicyTarget};
 
-use crate::Feature;
-use mq_types::Level;
-
-/// Virtual hosts and policies in the image, RabbitMQ's users and permissions, and the figures of its management API.
-pub const MANAGEMENT: Feature =
-    Feature { name: "managing virtual hosts, policies and RabbitMQ's users", level: Level::TWELFTH };
-
-/// Topic permissions and `User::is_from_rabbitmq`. An older broker would drop both.
-pub const RABBITMQ_ACCESS: Feature = Feature { name: "a topic permission", level: Level::FOURTEENTH };
-/// `is_isolated` of queues and exchanges. An older broker would treat them as shared.
-pub const ISOLATED_NAMES: Feature =
-    Feature { name: "an isolated queue or exchange", level: Level::FOURTEENTH };
-
 /// AMQP's limit for the name of a virtual host, a queue or an exchange, and for a routing key.
 pub const NAME_BYTES_MAX: usize = 255;
 /// How many bytes of a name or a virtual host go into the name of a topic.

@@ -13,5 +13,5 @@ pub use crate::store::controller::{
     Declare, FinishRestore, FollowedTopic, Forget, NewClaim, NewGaps, QueueChange, Recopy, RecoverPartition,
     StepChange,
 };
-pub use request::{BALANCED_BYTES, Move, Reply, Request};
+pub use request::{Move, Reply, Request};
 pub use restore::RestoredPartition;

@@ -1,7 +1,8 @@
 //! Features that wait for a level.
 //!
 //! A version that adds a command, a message or a format declares a [`Feature`] with its new level. Requests for it go
-//! through [`Image::require`]; what a broker does by itself asks [`Image::has`].
+//! through [`Image::require`]; what a broker does by itself asks [`Image::has`]. The next release deletes the
+//! feature, or moves it to [`crate::old_levels`] if it decides what stored data means.
 
 use mq_types::Level;
 

@@ -23,13 +23,13 @@ pub use crate::store::controller::{
 };
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};
-pub use catalog::{BackupId, DAMAGE, Fate};
+pub use catalog::{BackupId, Fate};
 pub use companion::{
-    Companion, DELAYED_MESSAGES_TOPIC, DELAYED_ROUTING, HALF_MESSAGES, UNRESOLVED_GROUP, topic_of_companion,
+    Companion, DELAYED_MESSAGES_TOPIC, DELAYED_ROUTING, UNRESOLVED_GROUP, topic_of_companion,
 };
 pub use invariants::InvalidImage;
 pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
-pub use topic::{PartitionInfo, SHARED_TOPICS, Topic};
+pub use topic::{PartitionInfo, Topic};
 pub use topics::{AssignedCounts, Topics};
 pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Policies, Topology};
 
@@ -243,6 +243,11 @@ impl Image {
     /// How many partitions the topics of clients have, including those in the trash.
     pub fn partition_count(&self) -> usize {
         self.topics.partition_count()
+    }
+
+    /// Whether the cluster is known to have a level at which this version serves.
+    pub fn has_served_level(&self) -> bool {
+        self.level >= Level::OLDEST_SERVED
     }
 
     /// Whether the cluster's level allows this feature.

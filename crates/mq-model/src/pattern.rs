@@ -3,7 +3,7 @@
 mod partial;
 mod pcre;
 
-pub use partial::{InvalidPattern, PCRE_PATTERNS, PartialPattern};
+pub use partial::{InvalidPattern, PartialPattern};
 
 use regex::bytes::{Regex, RegexBuilder};
 use std::sync::LazyLock;

@@ -5,12 +5,7 @@
 //! its leader has committed, so brokers tell each other their pressure, and only leaders act on it. Replicated state
 //! therefore never depends on the memory of the replica that applies it.
 
-use crate::Feature;
-use mq_types::Level;
 use std::ops::{AddAssign, Index, IndexMut, SubAssign};
-
-/// Telling other brokers of pressure, and the control entry that forgets idle producers.
-pub const SHARED_PRESSURE: Feature = Feature { name: "relief from memory pressure", level: Level::FIFTEENTH };
 
 /// While all state together is full, a kind may still grow to the total limit divided by this. Otherwise one kind could
 /// keep all others from working.

@@ -3,11 +3,6 @@
 //! A user must leave free a ninth of what it holds. Alone it gets nine tenths of the limit, and the next user nine tenths
 //! of the rest. So the rule needs no setting and no count of users, and it refuses the largest holder first.
 
-use crate::Feature;
-use mq_types::Level;
-
-/// Storing the user that something is charged to. An older replica would not store it.
-pub const SHARES: Feature = Feature { name: "a share for each user", level: Level::THIRD };
 /// How much a user may hold for each unit that it leaves free.
 const HELD_PER_FREE: usize = 9;
 /// From which part of a limit on there is a warning. No share ends below nine tenths, so the warning comes first.

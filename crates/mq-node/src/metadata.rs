@@ -32,10 +32,6 @@ impl Router {
         Box::pin(async move {
             // Clients do not look for the controller's leader.
             let caller = &Caller { only_leader: None, ..caller.clone() };
-            request
-                .feature()
-                .map(|feature| self.local.replicas.images.current().require(feature))
-                .transpose()?;
             let creates_partitions = creates_partitions(&request);
             let charged = match charged_to {
                 Some(user) => {

@@ -18,6 +18,7 @@ use crate::metrics::peers::PeerMetrics;
 use crate::metrics::security::SecurityMetrics;
 use crate::node::{Node, Thread};
 use crate::options::{Options, StartError};
+use crate::peers::older::watch_older_peers;
 use crate::peers::{Identity, Peers};
 use crate::produce::joined::Joiner;
 use crate::reads::scans::ScanReader;
@@ -39,7 +40,7 @@ use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenedShard, OsDisk, PersistError};
 use mq_model::image::{BrokerInfo, Image};
 use mq_peer::{Hello, Roster};
-use mq_types::{Levels, QuorumId, ShardId, ShardRule};
+use mq_types::{Level, Levels, QuorumId, ShardId, ShardRule};
 use prometheus_client::collector::Collector;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -106,7 +107,10 @@ impl Starting {
         let node = &self.node;
         assert!(node.local.services.set(services).is_ok(), "a broker starts once");
         node.peers.start(Arc::clone(&node.router));
-        wait_for_cluster(node, &self.data_dir, options.seeds.len()).await
+        tokio::select! {
+            joined = wait_for_cluster(node, &self.data_dir, options.seeds.len()) => joined,
+            never = watch_older_peers(&node.peers) => match never {},
+        }
     }
 
     /// Waits until the partitions have leaders and a fence in the store is in force, and begins to watch whether the replicas have caught up.
@@ -130,8 +134,13 @@ impl Starting {
 }
 
 async fn wait_for_cluster(node: &Node, data_dir: &DataDir, seed_count: usize) -> Result<(), StartError> {
-    let what = "the cluster's metadata, which needs a majority of the brokers; if that is permanently lost, see `mqd \
-                recover --help`";
+    let what = if node.peers.identity.cluster_level() < Level::OLDEST_SERVED {
+        "the cluster to raise its level, which needs a majority of the brokers; upgrade and start all brokers, or if \
+         most are permanently lost, see `mqd recover --help`"
+    } else {
+        "the cluster's metadata, which needs a majority of the brokers; if that is permanently lost, see `mqd \
+         recover --help`"
+    };
     // The first image of a new cluster has no id: the command that sets it is not committed yet.
     let has_id = wait_for_image(&node.images, what, |image| !image.cluster_id.is_empty());
     if node.meta.cluster_created {

@@ -8,8 +8,9 @@
 
 use crate::wire::{SurvivingReplica, Survivor};
 use mq_controller::Controller;
-use mq_model::image::identifiers::{UNIQUE_IDENTIFIERS, producer_id_after, term_after_recovery};
+use mq_model::image::identifiers::{producer_id_after, term_after_recovery};
 use mq_model::image::{Assignment, Cut, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic};
+use mq_model::old_levels::{CUTS, UNIQUE_IDENTIFIERS};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
 use mq_types::{BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,7 +266,7 @@ impl RecoveryPlan {
 
     /// Whether groups that have committed lost records go back by themselves. Otherwise an operator must seek them.
     pub fn moves_groups_back(&self) -> bool {
-        self.image.has(Cut::FEATURE)
+        self.image.has(CUTS)
     }
 
     fn begin_anew(&mut self, broker: BrokerId) -> Assignment {

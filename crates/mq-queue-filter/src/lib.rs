@@ -24,7 +24,6 @@ const NUMBER_BYTES_MAX: usize = 64;
 pub struct Condition {
     text: String,
     root: Expression,
-    is_extended: bool,
 }
 
 /// Why a text is no condition.
@@ -108,17 +107,12 @@ impl Condition {
 
     /// The condition that all records match.
     pub fn always() -> Condition {
-        Condition { text: "TRUE".to_owned(), root: Expression::Constant(true), is_extended: false }
+        Condition { text: "TRUE".to_owned(), root: Expression::Constant(true) }
     }
 
     /// The text that was parsed.
     pub fn text(&self) -> &str {
         &self.text
-    }
-
-    /// Whether the first version of the language, which older brokers have, refuses the text.
-    pub fn is_extended(&self) -> bool {
-        self.is_extended
     }
 
     /// Whether the condition is true of this record. Of several headers with one key, the last counts.

@@ -17,8 +17,6 @@ use std::str::FromStr;
 
 /// How deep parentheses, signs and NOT may nest.
 const DEPTH_MAX: usize = 32;
-/// The longest condition that is not [extended](Condition::is_extended).
-const FIRST_TEXT_BYTES_MAX: usize = 4_096;
 
 type Parsed<T> = Result<T, InvalidCondition>;
 
@@ -31,14 +29,13 @@ impl FromStr for Condition {
             return Err(InvalidCondition { position, problem: "a filter has at most 64 KiB" });
         }
         let mut tokens = tokens(text)?;
-        let comments_count = tokens.extract_if(.., |(_, token)| *token == Token::Comment).count();
-        let is_extended = comments_count > 0 || text.len() > FIRST_TEXT_BYTES_MAX;
+        tokens.retain(|(_, token)| *token != Token::Comment);
 
-        let mut parser = Parser { tokens, at: 0, is_extended };
+        let mut parser = Parser { tokens, at: 0 };
         let root = parser.any(0)?;
         let root = parser.as_truth(root)?;
         match parser.peek() {
-            Token::End => Ok(Condition { text: text.to_owned(), root, is_extended: parser.is_extended }),
+            Token::End => Ok(Condition { text: text.to_owned(), root }),
             _ => parser.refuse("expected AND, OR or the end"),
         }
     }
@@ -48,7 +45,6 @@ impl FromStr for Condition {
 struct Parser {
     tokens: Vec<(usize, Token)>,
     at: usize,
-    is_extended: bool,
 }
 
 impl Parser {
@@ -131,12 +127,10 @@ impl Parser {
         self.check_depth(depth)?;
         if self.skip("(") {
             let inner = self.any(depth + 1)?;
-            self.is_extended |= !matches!(inner, Operand::Truth(_));
             return self.require(")", "expected AND, OR or )").map(|()| inner);
         }
         let is_minus = self.skip("-");
         if is_minus || self.skip("+") {
-            self.is_extended = true;
             return match self.operand(depth + 1)? {
                 Operand::Constant(Constant::Number(number)) => {
                     Ok(Operand::Constant(Constant::Number(if is_minus { number.negated() } else { number })))
@@ -156,7 +150,6 @@ impl Parser {
         if let Some(orders) = self.sign() {
             return self.comparison(left, orders, depth);
         }
-        self.is_extended |= !matches!(left, Operand::Header(_));
         let asks_for_null = self.skip("IS");
         let is_negated = self.skip("NOT");
         let test = if asks_for_null {
@@ -173,16 +166,7 @@ impl Parser {
     }
 
     fn comparison(&mut self, left: Operand, orders: &'static [Ordering], depth: usize) -> Parsed<Expression> {
-        use Operand::{Constant as Fixed, Header};
-        let is_in_parentheses = *self.peek() == Token::Fixed("(");
         let right = self.operand(depth)?;
-        let is_plain = matches!(
-            (&left, &right),
-            (Header(_), Fixed(_))
-                | (Fixed(_), Header(_))
-                | (Fixed(Constant::Number(_)), Fixed(Constant::Number(_)))
-        );
-        self.is_extended |= is_in_parentheses || !is_plain;
         Ok(Expression::Compare(left, orders, right))
     }
 

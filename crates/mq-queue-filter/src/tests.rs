@@ -71,7 +71,7 @@ fn a_condition_is_true_false_or_unknown() {
 
 /// Each of these is true for the filter of RocketMQ 5.5, with the same properties.
 #[test]
-fn what_only_rocketmq_could_say_at_first_is_extended() {
+fn rare_forms_match_as_in_rocketmq() {
     let long = Condition::text_for_tags(&String::from_iter((0..3_000).map(|number| format!("t{number}||"))));
     for text in [
         "weight = same",
@@ -89,11 +89,11 @@ fn what_only_rocketmq_could_say_at_first_is_extended() {
         "weight = 70 -- why\n",
         "weight /* why */ = 70",
         &format!("NOT ({long})"),
+        "NOT (padded <> 70.0)",
+        "1 = 1 AND (-5 < weight OR TRUE)",
+        "weight BETWEEN 1 AND 99",
     ] {
-        assert!(matches(text) && text.parse::<Condition>().unwrap().is_extended(), "{text}");
-    }
-    for text in ["NOT (padded <> 70.0)", "1 = 1 AND (-5 < weight OR TRUE)", "weight BETWEEN 1 AND 99"] {
-        assert!(matches(text) && !text.parse::<Condition>().unwrap().is_extended(), "{text}");
+        assert!(matches(text), "{text}");
     }
 }
 

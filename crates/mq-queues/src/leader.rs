@@ -43,10 +43,7 @@ use inspection::{describe, list_records, summary_of};
 use mq_model::Alarm;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::invariants::Check;
-use mq_model::queues::{
-    Change, DISCARD_HISTORY, LOCK_RELEASES, Operation, QueueCommands, Reply, Request, Summary, TTL_HISTORY,
-    TtlChange,
-};
+use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary, TtlChange};
 use mq_types::{BrokerId, Index, Offset, Term};
 use purges::WaitingPurges;
 use queue::Queue;
@@ -296,11 +293,9 @@ impl Leader {
                     let from = opening_offset(listed, context);
                     changes.push((listed.id, Change::Open(from.0)));
                     skip_older_copies(listed.id, from, context);
-                    if context.image.has(TTL_HISTORY) {
-                        let ttl_ms = listed.config.ttl_ms;
-                        let first = TtlChange { ttl_ms, initial_ttl_ms: ttl_ms };
-                        changes.push((listed.id, Change::SetTtl(first)));
-                    }
+                    let ttl_ms = listed.config.ttl_ms;
+                    let first = TtlChange { ttl_ms, initial_ttl_ms: ttl_ms };
+                    changes.push((listed.id, Change::SetTtl(first)));
                     self.unopened.push((listed.clone(), from));
                 }
             }
@@ -343,11 +338,9 @@ impl Leader {
                 return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, context)?)));
             }
             Operation::Discard(which) => {
-                context.image.require(DISCARD_HISTORY)?;
                 return Ok(Some(Reply::Changed(queue.discard_dead(&which, context))));
             }
             Operation::ReleaseLocks(which) => {
-                context.image.require(LOCK_RELEASES)?;
                 return Ok(Some(Reply::Changed(queue.release_locks(&which.offsets, context))));
             }
             Operation::Redrive(which) => {

@@ -90,11 +90,6 @@ impl BitFlips {
         self.of((quorum, replica)).next().is_some() || self.cut_by_journal.contains(&(quorum, replica))
     }
 
-    /// Whether any bit of a replica of this quorum has ever flipped.
-    pub(crate) fn has_in(&self, quorum: QuorumId) -> bool {
-        self.flips.iter().any(|flip| flip.of.is_some_and(|of| of.0 == quorum))
-    }
-
     /// Whether a bit has ever flipped for which recovery may call this replica lost.
     pub(crate) fn explains_loss(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
         self.cut_by_journal.contains(&(quorum, replica))

@@ -34,8 +34,6 @@ pub(crate) struct SimContext {
     pub(crate) disk_loss: DiskLossPolicy,
     /// The newest metadata that any broker has had, even if no process that runs now has it.
     pub(crate) newest_image: Arc<Image>,
-    /// When an engine last began a turn without knowing that groups may mix their protocols, in microseconds.
-    pub(crate) last_unmixed_turn_us: u64,
     /// For each partition whose cleanup waits for the offsets of groups, the offset below which its records are settled.
     pub(crate) waiting_cleanups: BTreeMap<QuorumId, Offset>,
     pub(crate) stats: RunStats,

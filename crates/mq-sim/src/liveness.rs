@@ -58,7 +58,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         // No member comes or goes any more, so only the new topic itself can make patterns match it.
         settle_groups(world, "side-last")?;
     }
-    if world.config.heals_in_the_end() {
+    if world.config.heals() {
         // A replica heals only from one that has compacted as far as itself.
         wait_behind_compaction(world, HEALED_US_MAX, "replicas do not heal (H6)", World::unsound_quorums)?;
     }
@@ -352,7 +352,7 @@ pub(crate) fn wait(
 }
 
 fn step(world: &mut World) -> Result<(), String> {
-    if world.config.heals_in_the_end() {
+    if world.config.heals() {
         world.scrub_corrupt_logs();
     }
     world.run_until(world.context.now_us() + STEP_US)

@@ -98,10 +98,6 @@ impl Broker {
         match reason {
             // A broker whose disk was lost refuses replicas that old metadata assign to the old disk.
             LostReason::AcceptedElsewhere => self.has_lost_disk,
-            // Below the level of healing, nobody refills a controller or coordinator that a flip has cost its state.
-            LostReason::BadSnapshot if !self.config.heals() => {
-                self.disk.bit_flips.has(replica.quorum, replica.replica)
-            }
             LostReason::CorruptEnd | LostReason::MissingSegment | LostReason::BadSnapshot => {
                 sometimes!("a flipped bit was found by recovery");
                 self.disk.bit_flips.explains_loss(replica.quorum, replica.replica)

@@ -59,10 +59,8 @@ use mq_log::{MemDisk, Reader};
 use mq_model::Now;
 use mq_model::api::{self, Outcome, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{
-    ConsumerId, OWN_FAILURES, Operation, Pull, Pulled, Reply, Role, Selection, Verdict, WORKER_SESSIONS,
-};
-use mq_types::{BrokerId, Level, QuorumId};
+use mq_model::queues::{ConsumerId, Operation, Pull, Pulled, Reply, Role, Selection, Verdict};
+use mq_types::{BrokerId, QuorumId};
 pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
 use tenure::Tenure;
@@ -103,15 +101,7 @@ pub(crate) struct QueueJudge {
     is_compacted: bool,
     /// See [`JobOptions::ttl_from`].
     ttl_from: Option<u64>,
-    /// Whether the cluster has [`OWN_FAILURES`].
-    excuses_failures: bool,
-    /// Whether the cluster has had that feature from its start. Otherwise any failure may have counted.
-    has_always_excused: bool,
-    /// Whether the cluster has had [`WORKER_SESSIONS`] from its start.
-    has_always_logged_sessions: bool,
     has_ranked_workers: bool,
-    /// Whether all leaders sign their tokens, so that one without a secret is made up.
-    signs_tokens: bool,
     has_wrong_clocks: bool,
     are_clocks_believed: bool,
     pending: BTreeMap<((BrokerIndex, Incarnation), RequestId), Pending>,
@@ -159,11 +149,7 @@ impl QueueJudge {
             ids: [None; 2],
             is_compacted: config.compaction.is_some(),
             ttl_from: options.ttl_from,
-            excuses_failures: false,
-            has_always_excused: config.level >= OWN_FAILURES.level,
-            has_always_logged_sessions: config.level >= WORKER_SESSIONS.level,
             has_ranked_workers: options.has_ranked_workers,
-            signs_tokens: config.level >= Level::NINTH,
             has_wrong_clocks: config.has_wrong_clocks(),
             are_clocks_believed: config.are_clocks_believed(),
             pending: BTreeMap::new(),
@@ -194,7 +180,6 @@ impl QueueJudge {
 
     /// Returns the partition of the jobs if this is the first image that has it.
     pub(crate) fn observe_image(&mut self, image: &Image) -> Option<QuorumId> {
-        self.excuses_failures |= image.has(OWN_FAILURES);
         let topic = image.topic(JOBS)?;
         for (id, name) in self.ids.iter_mut().zip(QUEUES) {
             *id = id.or(topic.queues.get(name).map(|queue| queue.id));

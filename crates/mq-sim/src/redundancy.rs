@@ -59,12 +59,6 @@ fn has_flipped_bits(brokers: &[Broker], quorum: QuorumId, replica: ReplicaId) ->
     brokers[broker_index(replica.broker())].disk.bit_flips.has(quorum, replica)
 }
 
-/// Whether this replica has installed an incomplete state, which flips in some replica of its quorum explain.
-fn has_inherited_damage(brokers: &[Broker], quorum: QuorumId, replica: ReplicaId) -> bool {
-    let heirs = &brokers[broker_index(replica.broker())].disk.bit_flips.heirs_of_damage;
-    heirs.contains(&(quorum, replica)) && brokers.iter().any(|broker| broker.disk.bit_flips.has_in(quorum))
-}
-
 /// All quorums, with the assignment of each and the voters among the assigned replicas.
 pub(crate) fn quorums(image: &Image) -> impl Iterator<Item = (QuorumId, &Assignment, BTreeSet<ReplicaId>)> {
     let partitions = image.partitions().map(|(_, partition)| {
@@ -91,11 +85,6 @@ pub(crate) fn check_quorum(
         // A damaged replica goes on. Whether it heals is checked at the end of the run.
         let is_as_it_should = match info.health {
             ReportedHealth::Sound => true,
-            // A snapshot can bring a peer's incomplete state, and at these levels no report of damage is taken back.
-            ReportedHealth::Damaged if brokers[0].config.level < mq_types::Level::THIRD => {
-                has_flipped_bits(brokers, quorum, info.replica)
-                    || has_inherited_damage(brokers, quorum, info.replica)
-            }
             ReportedHealth::Damaged => has_flipped_bits(brokers, quorum, info.replica),
             ReportedHealth::Lost => false,
         };

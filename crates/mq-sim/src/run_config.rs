@@ -11,7 +11,7 @@ use crate::job::JobOptions;
 use crate::lasting_fault::LastingFault;
 use crate::random::Random;
 use crate::time::ClockJumps;
-use crate::upgrade::{self, DECISIONS_LEVEL, Raise};
+use crate::upgrade;
 use mq_log::ScrubOptions;
 use mq_model::config::TopicConfig;
 use mq_model::groups::GROUP_POSITIONS;
@@ -48,7 +48,7 @@ pub enum Scenario {
     Archive,
     /// After other faults, a minority of the brokers gets one that stays, and clients must go on.
     Liveness,
-    /// As `swarm`, and every cluster starts at an older level and is raised.
+    /// As `swarm`, and every cluster starts at the previous level and is raised.
     Upgrades,
     /// As `archive`, and a second cluster with faults of its own follows the backups, and is promoted.
     Standby,
@@ -120,8 +120,8 @@ pub struct RunConfig {
     pub(crate) brokers: usize,
     /// The level at which the cluster starts.
     pub level: mq_types::Level,
-    /// When the operator raises the level, in ascending order.
-    pub(crate) raises: Vec<Raise>,
+    /// From when the operator asks for the newest level, in microseconds; `None`: never.
+    pub(crate) raise_from_us: Option<u64>,
     /// Whether replicas move between brokers.
     pub(crate) moves: bool,
     /// Whether bits may flip in all replicas of a quorum, in different entries. Otherwise one is corrupt at a time.
@@ -162,9 +162,9 @@ pub struct RunConfig {
     pub(crate) compaction: Option<CompactionOptions>,
     pub(crate) load: LoadOptions,
     pub(crate) groups: GroupOptions,
-    /// `None`: the run has no groups, starts at the oldest level, or leaves its coordinators to the usual clients.
+    /// `None`: the run has no groups, or leaves its coordinators to the usual clients.
     pub(crate) contest: Option<Contest>,
-    /// Whether clients make calls with idempotency keys. They do in most runs with transactions, from level 11 on.
+    /// Whether clients make calls with idempotency keys. They do in most runs with transactions.
     pub(crate) has_keyed_calls: bool,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
@@ -203,15 +203,14 @@ impl RunConfig {
         let jobs = draw_jobs(&mut Random::new(seed, "queues"), scenario);
         let compaction = CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario);
         let publishers = draw_route(&mut Random::new(seed, "route"), jobs.is_some() || compaction.is_some());
-        let extras = Extras::draw(&mut Random::new(seed, "extras"), scenario, level);
+        let extras = Extras::draw(&mut Random::new(seed, "extras"), scenario);
         RunConfig {
             seed,
             brokers,
             level,
-            raises: Vec::new(),
+            raise_from_us: None,
             moves,
-            damages_all_replicas: level >= mq_types::Level::THIRD
-                && !Random::new(seed, "all replicas").one_in(3),
+            damages_all_replicas: !Random::new(seed, "all replicas").one_in(3),
             damages_only_journals: false,
             // With flipped bits, a partition with fewer replicas could lose its last good copy in a move.
             copies_min: if rot.contains_key(&FaultKind::BitFlip) { 3 } else { copies_min },
@@ -238,8 +237,7 @@ impl RunConfig {
             compaction,
             load: draw_load(random, publishers.is_some()),
             groups,
-            contest: draw_contest(&mut Random::new(seed, "contest"), &groups)
-                .filter(|_| level >= mq_types::Level::SECOND),
+            contest: draw_contest(&mut Random::new(seed, "contest"), &groups),
             has_keyed_calls: false,
             jobs,
             publishers,
@@ -253,7 +251,7 @@ impl RunConfig {
         .with_archive(extras.has_archive)
         .with_lasting_faults(scenario == Scenario::Liveness)
         .with_journal_damage(scenario)
-        .with_raises(scenario)
+        .with_raise(scenario)
         .without_long_waits()
         .with_keyed_calls()
     }
@@ -261,9 +259,7 @@ impl RunConfig {
     /// In a quarter of these runs, the table of keys is so small that calls are slowed down.
     fn with_keyed_calls(mut self) -> RunConfig {
         let random = &mut Random::new(self.seed, "keyed calls");
-        self.has_keyed_calls = self.groups.has_transactions
-            && self.last_level() >= mq_types::Level::ELEVENTH
-            && !random.one_in(3);
+        self.has_keyed_calls = self.groups.has_transactions && !random.one_in(3);
         self.groups.of_engine.key_window_ms = KEY_WINDOW_MS;
         if random.one_in(4) {
             self.groups.of_engine.key_bytes_max = 10_000;
@@ -322,7 +318,7 @@ impl RunConfig {
     /// With `min.compaction.lag.ms`, records from a clock that was ahead are not compacted for up to a day. Healing may
     /// have to wait for that, and no run is so long.
     pub(crate) fn without_long_waits(mut self) -> RunConfig {
-        if self.heals_in_the_end()
+        if self.heals()
             && !self.are_clocks_believed()
             && let Some(compaction) = &mut self.compaction
         {
@@ -370,14 +366,9 @@ impl RunConfig {
         self.compaction.map_or_else(|| self.plain_topic_configs(), |options| options.topic_configs())
     }
 
-    /// Whether bits flip in this run, and its cluster starts at a level at which replicas heal.
+    /// Whether bits flip in this run.
     pub(crate) fn heals(&self) -> bool {
-        self.level >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
-    }
-
-    /// As [`RunConfig::heals`], at the last level. Damage from before an upgrade must heal too.
-    pub(crate) fn heals_in_the_end(&self) -> bool {
-        self.last_level() >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
+        self.faults.contains_key(&FaultKind::BitFlip)
     }
 
     /// How soon producers and readers must have recovered after the faults.
@@ -401,7 +392,7 @@ impl RunConfig {
     }
 }
 
-/// The features that need a recent level, and have a scenario of their own.
+/// The features that have a scenario of their own.
 struct Extras {
     has_archive: bool,
     has_decisions: bool,
@@ -409,7 +400,7 @@ struct Extras {
 
 impl Extras {
     /// In `swarm`, half of the runs with one of the two features have both. Independent draws would seldom combine them.
-    fn draw(random: &mut Random, scenario: Scenario, level: mq_types::Level) -> Extras {
+    fn draw(random: &mut Random, scenario: Scenario) -> Extras {
         if !matches!(scenario, Scenario::Swarm | Scenario::Upgrades) {
             return Extras {
                 has_archive: matches!(scenario, Scenario::Archive | Scenario::Standby),
@@ -418,10 +409,7 @@ impl Extras {
         }
 
         let choice = random.below(12);
-        Extras {
-            has_archive: matches!(choice, 0 | 1) && level >= mq_model::archive::ARCHIVE.level,
-            has_decisions: matches!(choice, 1 | 2) && level >= DECISIONS_LEVEL,
-        }
+        Extras { has_archive: matches!(choice, 0 | 1), has_decisions: matches!(choice, 1 | 2) }
     }
 }
 

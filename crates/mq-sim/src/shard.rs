@@ -27,8 +27,6 @@ pub(crate) struct Shard {
     pub(crate) checkpoint_fault: Option<CheckpointFault>,
     pub(crate) turn_is_due: bool,
     pub(crate) turns_count: u64,
-    /// The level of the newest metadata that the engine has; `None` until it has any.
-    pub(crate) level: Option<mq_types::Level>,
 }
 
 /// A fault of the thread that runs checkpoints. The faults of a whole disk seldom hit that thread alone.
@@ -60,7 +58,6 @@ impl Shard {
             checkpoint_fault: None,
             turn_is_due: false,
             turns_count: 0,
-            level: None,
         }
     }
 

@@ -9,7 +9,7 @@ use crate::run_config::RunConfig;
 use crate::sometimes;
 use crate::world::World;
 use mq_engine::SleepLimits;
-use mq_types::{Level, QuorumId};
+use mq_types::QuorumId;
 use std::ops::Range;
 
 /// How long a quorum may take to have a leader and equal replicas, or to fall asleep, in microseconds. A transfer to the
@@ -24,14 +24,10 @@ const LOOK_US: u64 = 500_000;
 pub(crate) struct Lulls(Vec<Range<u64>>);
 
 impl Lulls {
-    /// A quarter of the runs whose partitions can sleep have lulls. The last one outlasts the faults.
+    /// A quarter of the runs have lulls. The last one outlasts the faults.
     pub(crate) fn draw(config: &RunConfig) -> Lulls {
         let mut random = Random::new(config.seed, "lulls");
-        if config.last_level() < Level::FOURTH
-            || config.faults.is_empty()
-            || config.has_standby
-            || !random.one_in(4)
-        {
+        if config.faults.is_empty() || config.has_standby || !random.one_in(4) {
             return Lulls(Vec::new());
         }
         let (mut lulls, mut begin_us) = (Vec::new(), 10_000_000);
@@ -99,7 +95,7 @@ pub(crate) fn check_healed(world: &mut World) -> Result<(), String> {
 
 /// Whether the run ends with [`check_failover`].
 pub(crate) fn has_failover(config: &RunConfig) -> bool {
-    config.last_level() >= Level::FOURTH && Random::new(config.seed, "failover").one_in(4)
+    Random::new(config.seed, "failover").one_in(4)
 }
 
 /// At the end of a run: a partition falls asleep, loses its leader's broker without any report of that, sleeps without

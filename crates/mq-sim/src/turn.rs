@@ -6,7 +6,7 @@ use crate::clients::HIDDEN_TOPICS;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
 use crate::queue_judge::Scene;
-use crate::{healing, sometimes, trace, upgrade};
+use crate::{healing, sometimes, trace};
 use mq_checker::history::Fact;
 use mq_engine::{Effect, Input, PeerMessage, WriteNumber};
 use mq_types::persist::ReplicaWrite;
@@ -56,7 +56,6 @@ impl Broker {
         inputs.append(&mut running.inputs);
         let reported = Vec::from_iter(inputs.iter().filter_map(healing::reported_segment));
         let now_us = context.now_us();
-        upgrade::note_inputs(running, &inputs, context);
         let judged = context.queue_judge.as_mut().and_then(|judge| Some((judge.quorum?, judge)));
         let effects = match judged.filter(|(quorum, _)| is_here(*quorum)) {
             Some((quorum, judge)) => {
@@ -79,7 +78,6 @@ impl Broker {
                 self.disk.bit_flips.heirs_of_damage.insert((quorum, replica));
             }
         }
-        upgrade::note_effects(running, &effects);
         running.turns_count += 1;
         if running.turns_count.is_multiple_of(TURNS_PER_RECOUNT_COUNT) {
             running.engine.recount();

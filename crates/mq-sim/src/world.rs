@@ -54,7 +54,6 @@ impl World {
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
-            last_unmixed_turn_us: 0,
             waiting_cleanups: Default::default(),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
@@ -146,7 +145,7 @@ impl World {
                 return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
             }
             Event::Look => self.look(),
-            Event::AdminTurn => return self.administer(),
+            Event::AdminTurn => self.administer(),
             Event::ArchiveTurn => return self.run_archive(),
             Event::StoreCall { broker, incarnation, call } => self.call_store(broker, incarnation, *call),
             Event::LeaderCall { broker, incarnation, call } => self.call_leader(broker, incarnation, call),
@@ -192,14 +191,13 @@ impl World {
         violation.cloned().map_or(Ok(()), Err)
     }
 
-    fn administer(&mut self) -> Result<(), String> {
+    fn administer(&mut self) {
         let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
         if let Some(process) = &self.brokers[broker].process {
             self.clients.observe_image(&process.image, &mut self.context);
         }
         self.with_clients(Clients::administer);
         self.replace_removed_broker(broker);
-        self.brokers[broker].check_stored_level(self.context.newest_image.level)
     }
 
     pub(crate) fn with_clients<T>(&mut self, act: impl FnOnce(&mut Clients, &mut ClientIo<'_>) -> T) -> T {

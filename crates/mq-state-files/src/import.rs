@@ -6,7 +6,6 @@
 use crate::report::Report;
 use futures::future::{BoxFuture, try_join_all};
 use mq_broker::BrokerSession;
-use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::Error;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -98,11 +97,10 @@ impl Import {
 /// Waits for the current metadata, with which a file is compared or from which it is written.
 ///
 /// # Errors
-/// The client is no administrator, the controller does not answer, or the cluster's level is too low.
+/// The client is no administrator, or the controller does not answer.
 pub async fn catch_up_as_administrator(session: &BrokerSession) -> Result<(), Error> {
     session.authority().authorize_host_administrator(session.session())?;
-    session.catch_up().await?;
-    session.image().require(MANAGEMENT)
+    session.catch_up().await
 }
 
 /// Does work that would hold up the other connections of this thread.

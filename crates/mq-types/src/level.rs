@@ -22,9 +22,9 @@ pub struct Levels {
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
-    /// The level after it. docs/reference/levels.md lists what waits for each level.
+    /// Level 2.
     pub const SECOND: Level = Level(2);
-    /// The level after that.
+    /// Level 3.
     pub const THIRD: Level = Level(3);
     /// Level 4.
     pub const FOURTH: Level = Level(4);
@@ -52,10 +52,12 @@ impl Level {
     pub const FIFTEENTH: Level = Level(15);
     /// The newest level.
     pub const SIXTEENTH: Level = Level(16);
+    /// The level of the previous release. A cluster below it serves nobody until it has raised itself to it.
+    pub const OLDEST_SERVED: Level = Level::FIFTEENTH;
 }
 
 impl Levels {
-    /// The levels that this build supports. The test of upgrades makes a build with one more.
+    /// The levels of the clusters that this build can open or join. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
         Levels { oldest: Level::FIRST, newest: Level(Level::SIXTEENTH.0 + cfg!(mq_next_level) as u32) };
 

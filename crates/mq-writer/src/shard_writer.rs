@@ -9,14 +9,10 @@
 use crate::queue::{QueuedWrite, WriteQueue};
 use mq_engine::{Input, WriteNumber};
 use mq_log::{CheckpointStep, Disk, FileChecks, FinishedStep, PersistError, Reader, RoundReport, ShardStore};
-use mq_model::Feature;
 use mq_model::image::Image;
+use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
-use mq_types::{Level, QuorumId};
 use std::collections::BTreeMap;
-
-const JOURNAL: Feature = Feature { name: "the journal", level: Level::TENTH };
-const RECEIPTS: Feature = Feature { name: "receipts of synced files", level: Level::FOURTEENTH };
 
 /// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
@@ -103,12 +99,10 @@ impl<D: Disk> ShardWriter<D> {
         self.store.shrink_tails(bytes_max)
     }
 
-    /// Uses what the cluster's level allows.
+    /// Begins to use journals and receipts. Until the first image has come, the cluster's level may be too old for them.
     pub fn follow(&mut self, image: &Image) {
-        if image.has(JOURNAL) {
+        if image.is_known() {
             self.store.allow_journal();
-        }
-        if image.has(RECEIPTS) {
             self.store.allow_receipts();
         }
     }

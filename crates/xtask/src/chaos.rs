@@ -15,12 +15,9 @@ use crate::{
     variant::Variant,
 };
 
-/// The releases from which clusters are upgraded one broker at a time. They have the levels 1, 3, 7, 13, 14 and 15.
-const RELEASED_COMMITS: [&str; 6] = [
+/// The releases from which clusters are upgraded. They have the levels 1, 14 and 15; only the last one serves meanwhile.
+const RELEASED_COMMITS: [&str; 3] = [
     "26c40ea7c74fa8f93af5321b3faaf189426e4df1",
-    "d76e1a206729a7881e4815a8b862a1c3cb043011",
-    "bbc55048da54dcb8874442b1bcd97ed6c4e51ee7",
-    "b83321c4b75fa7a78762c94800cfcede1f4fa7ea",
     "e63fa5b84a70b784aac056e604f4c4d74618b084",
     "66e62422ee3a538f398c15880b2eba7b07904202",
 ];

@@ -1,7 +1,7 @@
 //! Idempotency keys deduplicate in every state of a rolling upgrade.
 
+use super::upgrades::level_for_rolling_upgrades;
 use mq_client::{Client, Options};
-use mq_model::groups::keys::IDEMPOTENCY_KEYS;
 use mq_proto::v1;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster, Port};
@@ -52,6 +52,7 @@ fn request(call: usize) -> v1::ProduceOnceRequest {
 #[ignore = "needs the released build of mqd: cargo xtask upgrade"]
 fn keys_of_the_released_build_deduplicate_through_its_upgrade() {
     let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
+    let Some(level) = level_for_rolling_upgrades(&released) else { return };
     let dir = scratch();
     let mut cluster = Cluster::new(dir.path());
     cluster.set_program(&released);
@@ -60,10 +61,6 @@ fn keys_of_the_released_build_deduplicate_through_its_upgrade() {
     let mut calls = Calls { runtime: Runtime::new().expect("a runtime starts"), count: 0 };
     let connecting = Client::connect(cluster.endpoints(Port::Grpc), Options::default());
     let client = calls.runtime.block_on(connecting).expect("the cluster is ready");
-    let level = calls.runtime.block_on(client.describe_cluster(&[])).expect("it answers").level;
-    if level < IDEMPOTENCY_KEYS.level.0 as i32 {
-        return; // this release has stored no keys
-    }
     let topic = v1::CreateTopicRequest { topic: TOPIC.to_owned(), partition_count: 1, ..Default::default() };
     calls.runtime.block_on(client.create_topic(topic)).expect("the topic is new");
     calls.repeat_and_add(&mut cluster);

@@ -8,6 +8,7 @@ use mq_proto::v1;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scratch};
+use mq_tests::secured::{mqctl, stdout};
 use mq_types::{Level, Levels};
 use mq_wait::require;
 use std::net::SocketAddr;
@@ -17,7 +18,7 @@ use std::process::Command;
 /// The newest levels that the present build and the next one support.
 const PRESENT: i32 = Levels::SUPPORTED.newest.0 as i32;
 const NEXT: i32 = PRESENT + 1;
-const JOURNAL_LEVEL: i32 = Level::TENTH.0 as i32;
+const PREVIOUS: i32 = Level::OLDEST_SERVED.0 as i32;
 /// What the build with the next level logs when it has used its new message, command and format.
 const NEXT_LEVEL_USED: &str = "the next level is in use";
 const RAISE_COMMAND: &str = "`mqctl cluster raise-level`";
@@ -25,25 +26,50 @@ const RAISE_COMMAND: &str = "`mqctl cluster raise-level`";
 #[test]
 #[ignore = "needs the released build of mqd: cargo xtask upgrade"]
 fn the_released_build_is_upgraded_rolled_back_and_upgraded_for_good() {
-    upgrade_released_build("restarts between the released and the present build", restart_all);
+    upgrade_released_build(
+        "restarts between the released and the present build",
+        scratch().path(),
+        restart_all,
+    );
 }
 
 #[test]
 #[ignore = "needs the released build of mqd: cargo xtask upgrade"]
 fn the_released_build_and_the_present_one_recover_from_each_others_kills() {
-    upgrade_released_build("kills between the released and the present build", kill_and_restart_all);
+    let dir = scratch();
+    upgrade_released_build(
+        "kills between the released and the present build",
+        dir.path(),
+        kill_and_restart_all,
+    );
+}
+
+#[test]
+#[ignore = "needs the released build of mqd: cargo xtask upgrade"]
+fn the_released_build_is_upgraded_and_rolled_back_although_its_level_was_never_raised() {
+    let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
+    let dir = mq_tests::fixture::unpack("format-2/three.tar.gz");
+    let mut cluster = cluster_of(dir.path(), &released);
+    cluster.start_all();
+    // The load does not log in.
+    stdout(&mqctl(&format!("{} auth open", cluster.local_option(0))));
+    cluster.stop_all();
+    drop(cluster);
+
+    upgrade_released_build("restarts of a cluster that began at the first level", dir.path(), restart_all);
 }
 
 /// Upgrades, rolls back, upgrades again and raises the level. `restart` restarts all brokers for each of these steps.
-fn upgrade_released_build(name: &'static str, restart: fn(&mut Run)) {
+fn upgrade_released_build(name: &'static str, dir: &Path, restart: fn(&mut Run)) {
     let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
-    let (dir, present) = (scratch(), program("mqd"));
-    let mut run = Run::start(name, cluster_of(dir.path(), &released));
-    let released_level = run.runtime.block_on(level_of(&run.client));
+    let present = program("mqd");
+    let Some(released_level) = level_for_rolling_upgrades(&released) else { return };
+    let mut run = Run::start(name, cluster_of(dir, &released));
+    let level = run.runtime.block_on(level_of(&run.client)).max(PREVIOUS);
     for (mqd, newest) in [(&present, PRESENT), (&released, released_level), (&present, PRESENT)] {
         run.cluster.set_program(mqd);
         restart(&mut run);
-        wait_for_levels(&mut run, released_level, newest);
+        wait_for_levels(&mut run, level, newest);
         wait_for_version_of(&mut run, mqd);
     }
     assert_eq!(raise(&run, 0).expect("all brokers answer"), PRESENT);
@@ -52,19 +78,30 @@ fn upgrade_released_build(name: &'static str, restart: fn(&mut Run)) {
     run.finish();
 }
 
-/// Kills one broker after the other. At a level with journals, each leaves one for the next process to replay.
+/// The newest level of a build; `None`: the build is too old to serve together with the present one.
+pub(super) fn level_for_rolling_upgrades(mqd: &Path) -> Option<i32> {
+    let level = version_of(mqd).split('.').nth(1).and_then(|level| level.parse().ok());
+    level.filter(|level| *level >= PREVIOUS)
+}
+
+fn version_of(mqd: &Path) -> String {
+    let printed = Command::new(mqd).arg("--version").output().expect("mqd starts").stdout;
+    let printed = String::from_utf8_lossy(&printed);
+    printed.split_whitespace().nth(1).expect("the version follows the name").to_owned()
+}
+
+/// Kills one broker after the other. Each leaves a journal for the next process to replay.
 fn kill_and_restart_all(run: &mut Run) {
-    let uses_journals = run.runtime.block_on(level_of(&run.client)) >= JOURNAL_LEVEL;
     let workload = run.workload.clone();
     for broker in 0..BROKERS {
         run.wait_for(|cluster| {
             workload.burst(BURST);
             let data_dirs = cluster.live_files("a journal exists only while it is used");
-            require(!uses_journals || has_journal(&data_dirs[broker]), "the load does not use the journal")
+            require(has_journal(&data_dirs[broker]), "the load does not use the journal")
         });
         run.before_fault();
         run.cluster.kill(broker);
-        assert_eq!(has_journal(run.cluster.data_dir(broker)), uses_journals);
+        assert!(has_journal(run.cluster.data_dir(broker)));
 
         run.wait_for_acks(0..PARTITIONS);
         run.cluster.start(broker);
@@ -217,15 +254,16 @@ fn wait_for_levels(run: &mut Run, level: i32, newest: i32) {
 
 /// Waits until all brokers report the version of this build. Two releases may have the same level.
 fn wait_for_version_of(run: &mut Run, mqd: &Path) {
-    let printed = Command::new(mqd).arg("--version").output().expect("mqd starts").stdout;
-    let printed = String::from_utf8_lossy(&printed);
-    let version = printed.split_whitespace().nth(1).expect("the version follows the name");
+    let version = version_of(mqd);
 
     let runtime = run.runtime.clone();
     let client = run.client.clone();
     run.wait_for(|_| {
         let cluster = runtime.block_on(client.describe_cluster(&[])).map_err(|error| error.to_string())?;
         let versions = Vec::from_iter(cluster.brokers.iter().map(|broker| broker.version.as_str()));
-        require(versions == [version; BROKERS], format!("the versions are {versions:?}, not {version}"))
+        require(
+            versions == [version.as_str(); BROKERS],
+            format!("the versions are {versions:?}, not {version}"),
+        )
     });
 }

@@ -203,16 +203,11 @@ fn a_cluster_without_logins_does_not_give_away_the_backup_of_one_with_logins() {
 }
 
 #[test]
-fn tiering_needs_its_level_excludes_compaction_and_stays_on() {
+fn tiering_of_an_old_topic_excludes_compaction_and_stays_on() {
     let dir = mq_tests::fixture::unpack("format-5/single.tar.gz");
     let mut brokers = super::brokers(dir.path(), 1);
     brokers.start_all();
     let tier = "topic alter late.orders --set remote.storage.enable=true";
-    for line in [tier, "backup create", "backup enable"] {
-        brokers.refused(line, "level 7");
-    }
-    assert!(!dir.path().join("store").exists());
-    wait_until(|| brokers.mqctl("cluster raise-level --yes"), |ran| ran.status.success());
     brokers.ok(tier);
     brokers.ok("backup create");
     brokers.refused("topic alter late.orders --unset remote.storage.enable", "cannot be switched off");

@@ -44,10 +44,9 @@ pub(crate) struct Roster<'a> {
 }
 
 impl<'a> Roster<'a> {
-    /// `may_leave_out`: the cluster's level has incomplete backups.
-    pub(super) fn new(cluster: &'a dyn Cluster, before: &Failures, may_leave_out: bool) -> Roster<'a> {
+    pub(super) fn new(cluster: &'a dyn Cluster, before: &Failures) -> Roster<'a> {
         let now_ms = cluster.now().monotonic_ms;
-        let long = before.of_quorums.iter().filter(|(_, streak)| may_leave_out && streak.is_long(now_ms));
+        let long = before.of_quorums.iter().filter(|(_, streak)| streak.is_long(now_ms));
         let suspects = long.map(|(quorum, _)| *quorum).collect();
         Roster { cluster, before: before.clone(), suspects, failed: Mutex::default() }
     }

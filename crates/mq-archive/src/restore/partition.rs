@@ -4,9 +4,9 @@
 use super::Run;
 use crate::archive::Listing;
 use crate::leader::Leader;
-use crate::transfer::{Transferrer, padding};
+use crate::transfer::padding;
 use crate::{Archive, ArchiveError, saved};
-use mq_model::archive::{Object, ObjectName, SavedPartition, Seal, TRANSFERS, Transfer, Transferred};
+use mq_model::archive::{Object, ObjectName, SavedPartition, Seal, Transfer};
 use mq_model::config::TopicConfig;
 use mq_model::image::{Gap, PartitionInfo, Topic};
 use mq_queues::QueueState;
@@ -58,7 +58,7 @@ impl<'a> Loader<'a> {
         }
 
         let transfer = Transfer { copy_name: Some(name), ..self.transfer_of(&[original]) };
-        if let Some(problem) = self.transfer(transfer, Some(own)).await?.problem {
+        if let Some(problem) = self.leader().transfer(transfer).await?.problem {
             self.check_may_skip(problem.into()).await?;
             let (mut built, lost) = self.run.source.salvage(QuorumId(self.saved.quorum), original).await?;
             self.record_gaps(lost).await?;
@@ -86,7 +86,7 @@ impl<'a> Loader<'a> {
             && let objects @ [.., last] = next_objects(&needed, from_offset)
         {
             let transfer = Transfer { next_offset: next.0, from_offset, ..self.transfer_of(objects) };
-            let done = self.transfer(transfer, None).await?;
+            let done = self.leader().transfer(transfer).await?;
             (next, from_offset) = (Offset(done.next_offset), last.end_offset);
             appended_at_ms = done.appended_at_ms.or(appended_at_ms);
             if done.size_bytes > 0 {
@@ -125,16 +125,6 @@ impl<'a> Loader<'a> {
             adopts_transactions: self.run.restore.standby.is_some(),
             ..Transfer::default()
         }
-    }
-
-    async fn transfer(&self, transfer: Transfer, own: Option<&Archive>) -> Result<Transferred, ArchiveError> {
-        let Run { cluster, source, .. } = *self.run;
-        if cluster.image().has(TRANSFERS) {
-            return self.leader().transfer(transfer).await;
-        }
-        let submit = |request| cluster.call(request);
-        let here = Transferrer { quorum: self.partition.quorum, source, own, submit: &submit };
-        here.run(transfer).await.map_err(|error| self.leader().failed(error))
     }
 
     /// Returns the error, unless it is damage that the operator has asked to skip.

@@ -8,7 +8,6 @@ use crate::cluster::partition_name;
 use crate::restore::Run;
 use crate::{Archive, ArchiveError, Cluster, Manifest, plan_restore};
 use futures::future::{Either, select};
-use mq_model::archive::FAILOVER;
 use mq_model::image::{Backup, Gap, Image, Restore, Standby, Successor};
 use std::pin::pin;
 
@@ -54,11 +53,6 @@ pub async fn promotion_prospects(
 ) -> Result<Prospects, ArchiveError> {
     let survey = Survey::of_all(cluster).await?;
     let image = cluster.image();
-    if !image.has(FAILOVER)
-        && let Some(error) = survey.silent.values().next()
-    {
-        return Err(error.clone());
-    }
     let scene = Scene { cluster, image: &image, restore, standby, survey: &survey };
     if standby.has_ended {
         let obstacle = survey.silent.values().next().map(|error| scene.describe(error));

@@ -9,7 +9,7 @@ use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::restore::{LOADS_COUNT_MAX, Loader, Run};
 use crate::{ArchiveError, RestorePlan, plan_restore};
 use bytes::Bytes;
-use mq_model::archive::{FAILOVER, Seal};
+use mq_model::archive::Seal;
 use mq_model::controller::StepAction;
 use mq_model::groups::{SavedGroup, SavedGroups, TopicPartition};
 use mq_model::image::Standby;
@@ -164,7 +164,7 @@ impl Partitions<'_> {
         }
         // The seal deletes these records too, but only after a load for which there is no room.
         let has_old_records = position.log_start < seal.log_start.min(position.high_watermark);
-        if position.lacks_room && has_old_records && cluster.image().has(FAILOVER) {
+        if position.lacks_room && has_old_records {
             loader.leader().trim(seal.log_start).await?;
         }
         loader.load_records(Offset(position.next_offset)).await?;

@@ -3,7 +3,6 @@
 use super::change;
 use crate::restore::Run;
 use crate::{ArchiveError, Manifest, RestorePlan, saved};
-use mq_model::archive::FAILOVER;
 use mq_model::controller::{BeginStep, FollowedTopic, RestoredPartition, StepAction};
 use mq_model::groups::{SavedGroup, SavedGroups};
 use mq_model::image::{Image, QueueInfo, SavedMetadata, Standby, Step, Topic};
@@ -33,7 +32,7 @@ impl TopicChanges {
         let mut changes = TopicChanges::default();
         for topic in image.topics.in_trash() {
             let id = topic.id.0.to_vec();
-            let is_deleted = deleted.contains_key(&topic.id) && image.has(FAILOVER);
+            let is_deleted = deleted.contains_key(&topic.id);
             if !topic.is_closed() {
                 // The primary has purged the original, or has restored it, so that it is copied again.
                 if !is_deleted && standby.trashed_topic_ids.contains(&id) {

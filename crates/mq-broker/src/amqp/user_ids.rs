@@ -8,26 +8,22 @@ use crate::api::Error;
 use bytes::Bytes;
 use mq_amqp_wire::packed::{AMQP_HEADER, decode};
 use mq_auth::{Permission, Session};
-use mq_model::Feature;
 use mq_model::access::Operation::Alter;
 use mq_model::config::TopicConfig;
 use mq_model::image::{DeclaredQueue, Image, Topic};
 use mq_node::Node;
+use mq_types::Compression;
 use mq_types::batch::{Batch, Record};
-use mq_types::{Compression, Level};
 use std::borrow::Cow;
 
 /// The header with the stamp of the queue, as decimal text. Only messages with a `user_id` need it.
 pub const STAMP_HEADER: &str = "mq-amqp-stamp";
 /// Up to this size, an uncompressed batch is decoded before it is validated. Its headers then take at most 16 MiB.
 const UNCHECKED_BYTES_MAX: usize = 256 << 10;
-/// [`DeclaredQueue::stamp`]. An older broker would neither store nor write it.
-const STAMPS: Feature =
-    Feature { name: "checking the user_id of a topic's earlier records", level: Level::SECOND };
 
 /// The stamp of a queue that adopts a topic. Where clients need not log in, anybody can claim any `user_id` anyway.
-pub fn new_stamp(image: &Image, session: &Session) -> Option<i64> {
-    (image.has(STAMPS) && session.logged_in_user().is_some()).then(rand::random)
+pub fn new_stamp(session: &Session) -> Option<i64> {
+    session.logged_in_user().is_some().then(rand::random)
 }
 
 /// The value of a record's first header with this key.

@@ -4,7 +4,7 @@
 //! [`mq_model::shares`].
 
 use crate::api::Error;
-use mq_model::shares::{SHARES, Warning, is_near, room};
+use mq_model::shares::{Warning, is_near, room};
 use mq_node::Node;
 use mq_node::forward::Caller;
 use mq_node::health::{Finding, Severity, broker_subject};
@@ -43,7 +43,7 @@ pub struct CountedConnection {
 
 /// The user whose share a caller's changes take; `None`: the caller has the whole of each limit.
 pub(crate) fn charged_user<'caller>(node: &Node, caller: &'caller Caller) -> Option<&'caller str> {
-    node.security.authority.user_with_share(&caller.session).filter(|_| node.images.current().has(SHARES))
+    node.security.authority.user_with_share(&caller.session)
 }
 
 impl Connections {

@@ -5,13 +5,12 @@
 
 use super::ANY_PARTITION;
 use crate::diagnosis::survey::{QuorumState, ReplicaState, Survey};
-use mq_engine::Survivors;
-use mq_model::image::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
+use mq_model::image::{Assignment, PartitionInfo, ReportedHealth, Topic};
 use mq_node::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
 };
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, FindingCode, Level};
+use mq_types::{BrokerId, FindingCode};
 use std::collections::BTreeSet;
 
 /// What keeps a replica from voting or from storing records.
@@ -142,15 +141,11 @@ impl Survey {
         let controller = self.controller();
         let controller_works = controller.leader.is_some()
             && self.has_working_majority(&self.image.controller_assignment, &controller);
-        if !self.image.has(Recovery::FEATURE) || !controller_works {
+        if !controller_works {
             return RECOVER.to_owned();
         }
 
         let (flag, then) = match self.survivors(partition) {
-            // Below level 14, only the offline recovery can continue from a lost replica.
-            Ok(left) if left.abandons_records() && !self.image.has(Survivors::FROM_LOST) => {
-                return RECOVER.to_owned();
-            }
             // A replica that was damaged before it became lost offers its log only after a restart.
             Ok(left) if left.request.survivor.is_none() && left.abandons_records() => (
                 " --give-up",
@@ -221,7 +216,7 @@ impl Survey {
             1 => "only 1 replica is".to_owned(),
             count => format!("only {count} replicas are"),
         };
-        let heals = self.image.level >= Level::THIRD && behind.iter().any(|replica| replica.is_damaged);
+        let heals = behind.iter().any(|replica| replica.is_damaged);
         let healing =
             if heals { "; a damaged replica is repaired automatically from any good copy" } else { "" };
         let message = match (state.leader_view, self.describe(assignment, behind.into_iter())) {

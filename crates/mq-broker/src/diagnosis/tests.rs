@@ -216,13 +216,10 @@ fn partitions_without_a_majority_are_recovered_one_by_one_while_the_controller_h
         let finding = findings.iter().find(|finding| finding.code == "LEADERLESS_PARTITION");
         assert!(finding.is_some_and(|finding| finding.message.contains(command)), "{findings:?}");
     };
-    Arc::make_mut(&mut survey.image).level = Level::THIRD;
     advises(survey.health(), "`mqd recover`");
     survey.report_of(1).views.insert(QuorumId::CONTROLLER, controller);
     advises(survey.health(), "`mqctl partition recover TOPIC/N`");
     advises(survey.explain_first(), "`mqctl partition recover t/0`");
-    Arc::make_mut(&mut survey.image).level = Level::SECOND;
-    advises(survey.health(), "`mqd recover`");
 }
 
 #[test]
@@ -245,8 +242,7 @@ fn corrupt_records_are_an_error_when_the_last_sound_replica_does_not_answer() {
     }
     let finding = survey.explain_first().remove(0);
     assert_eq!(finding.severity, Severity::Warning);
-    assert!(finding.message.ends_with("broker 2 has a damaged replica"), "{}", finding.message);
-    Arc::make_mut(&mut survey.image).level = Level::THIRD;
+    assert!(finding.message.contains("broker 2 has a damaged replica"), "{}", finding.message);
     assert!(survey.explain_first()[0].message.ends_with("is repaired automatically from any good copy"));
     survey.reports.remove(&BrokerId(3));
     assert_eq!(lines(&survey.health())[0], "Error DAMAGED_REPLICA t/0");

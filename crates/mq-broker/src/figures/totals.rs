@@ -4,7 +4,6 @@ use crate::figures::history::Metric;
 use crate::figures::metrics::queues::led_queues;
 use mq_engine::PartitionView;
 use mq_model::image::{Image, Topic};
-use mq_model::queues::DETAILED_STATISTICS;
 use mq_node::Node;
 use mq_peer::wire::response::{Flow, QueueTotals, TopicTotals};
 use mq_types::TopicId;
@@ -57,7 +56,7 @@ pub(crate) fn of_queues(node: &Node, is_wanted: impl Fn(&Image, &Topic) -> bool)
         appended: flow(appended_count(&image.topics[&queue.topic_id])),
         delivered: flow(queue.sum(|it| it.totals.delivered)),
         accepted: flow(queue.sum(|it| it.totals.ack_ages.iter().sum())),
-        redelivered_count: image.has(DETAILED_STATISTICS).then(|| queue.sum(|it| it.totals.redelivered)),
+        redelivered_count: Some(queue.sum(|it| it.totals.redelivered)),
         ready_bytes: queue.sum_if_known(|it| it.ready_bytes),
         locked_bytes: queue.sum_if_known(|it| it.locked_bytes),
     });

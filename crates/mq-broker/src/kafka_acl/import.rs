@@ -27,7 +27,7 @@ impl Import {
         let mut import = Import::default();
         let mut rules = Vec::new();
         for (index, acl) in acls.iter().enumerate() {
-            match equivalent_rule(image, acl) {
+            match equivalent_rule(acl) {
                 Ok(rule) => rules.push((index, rule)),
                 Err(reason) => import.skipped.push((index, reason)),
             }
@@ -63,12 +63,12 @@ impl Import {
     }
 }
 
-fn equivalent_rule(image: &Image, acl: &Acl) -> Result<Rule, String> {
+fn equivalent_rule(acl: &Acl) -> Result<Rule, String> {
     // A role or a group in Kafka has other members than the role of that name in mq.
     if !acl.principal.starts_with("User:") {
         return Err("only principals of the type User are supported".to_owned());
     }
-    let rule = to_rule(image, acl.clone())?;
+    let rule = to_rule(acl.clone())?;
     if rule.resource.host_and_name().is_some() {
         return Err("a topic name with a slash would refer to a virtual host in mq".to_owned());
     }

@@ -8,7 +8,7 @@ use crate::clients::shared_limits::charged_user;
 use crate::coordination::coordinators::Coordinators;
 use futures::future::join_all;
 use mq_auth::Session;
-use mq_model::groups::keys::{Claim, KeyRequests, KeyStatus, PACKED_KEYS, Settle};
+use mq_model::groups::keys::{Claim, KeyRequests, KeyStatus, Settle};
 use mq_model::groups::{Action, Reply, Request, TransactionRequest};
 use mq_node::Node;
 use mq_node::forward::{Caller, calls};
@@ -79,10 +79,9 @@ impl Claims {
         Some(Action::Settle(refused).on(&name))
     }
 
-    /// `None`: requests cannot be shared yet.
+    /// `None`: the coordinators do not exist yet.
     fn coordinator_of(&self, name: &str) -> Option<QuorumId> {
-        let image = self.lanes.carrier.node.images.current();
-        if image.has(PACKED_KEYS) { image.coordinator_of(name) } else { None }
+        self.lanes.carrier.node.images.current().coordinator_of(name)
     }
 
     /// Sends the settlements that no claim has taken along, for ever.

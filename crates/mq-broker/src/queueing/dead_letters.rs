@@ -11,8 +11,8 @@ use mq_auth::{Permission, Session};
 use mq_model::config::QueueConfig;
 use mq_model::image::{DeclaredQueue, Image, QueueInfo, Topic};
 use mq_model::queues::{
-    APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DISCARD_HISTORY,
-    DeadPath, Death, DiscardCause, DiscardRecords, Operation, Selection, TTL_HEADER,
+    APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DeadPath, Death,
+    DiscardCause, DiscardRecords, Operation, Selection, TTL_HEADER,
 };
 use mq_node::forward::Caller;
 use mq_node::{WhenFull, wall_ms};
@@ -120,13 +120,6 @@ impl Maintenance {
     /// Removes dead letters from their queue, and counts those that a target goes without.
     async fn settle_dead_letters(&self, of: &QueuePartition, settlement: Settlement) -> Result<(), Error> {
         let Settlement { mut offsets, discards, .. } = settlement;
-        if !self.queues.node.images.current().has(DISCARD_HISTORY) {
-            self.settle(of, offsets).await?;
-            for (_, cause) in discards {
-                self.queues.discards.add(of.resolved().quorum, of.queue.id, cause);
-            }
-            return Ok(());
-        }
 
         let causes = BTreeMap::from_iter(discards);
         offsets.retain(|offset| !causes.contains_key(offset));

@@ -3,18 +3,15 @@
 use super::maintenance::find_queue;
 use super::{Queues, Receipt};
 use futures::StreamExt;
-use mq_model::Feature;
 use mq_model::image::DeclaredQueue;
 use mq_model::queues::{DiscardCause, Discards, Operation};
 use mq_node::forward::Caller;
-use mq_types::{ErrorReason, Level, QuorumId};
+use mq_types::{ErrorReason, QuorumId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-const REPORTS_TO_OTHER_BROKERS: Feature =
-    Feature { name: "counting the messages that another broker has discarded", level: Level::SECOND };
 /// The pause between two rounds of reports, and how many reports are on their way at once.
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 const REPORTS_MAX_COUNT: usize = 32;
@@ -64,9 +61,6 @@ impl UnreportedDiscards {
         let ((quorum, queue, cause), image) = (account, queues.node.images.current());
         let Some(of) = find_queue(&image, quorum, queue) else { return };
         let operation = Operation::CountDiscards(Discards { cause: cause.into(), count });
-        if !image.has(REPORTS_TO_OTHER_BROKERS) {
-            return drop(queues.node.local.queues.call(&of.resolved(), operation.on(queue)).await);
-        }
         let outcome = queues.call_queue(caller, &of, operation).await;
         if outcome
             .is_err_and(|error| matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::Overloaded))

@@ -38,7 +38,7 @@ use crate::metadata::change_metadata;
 use futures::FutureExt;
 use mq_model::controller::{self, QueueAction, QueueChange};
 use mq_model::image::{DeclaredQueue, Image, QueueInfo};
-use mq_model::queues::{ConsumerId, KEPT_LOCKS, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
+use mq_model::queues::{ConsumerId, Operation, Pull, Pulled, Reply};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
 use std::sync::Arc;
@@ -252,10 +252,6 @@ impl Queues {
         let info =
             image.topics.get(&from.queue.topic.id).and_then(|topic| topic.queues.get(&from.queue.group));
         pull.filter_hash = info.map_or(0, QueueInfo::filter_hash);
-        if pull.records_max > 0 && image.has(LOCK_SECRETS) {
-            pull.secret = rand::random();
-        }
-        pull.keeps_locks &= image.has(KEPT_LOCKS);
         pull.broker = pull.presence.is_none().then_some(self.node.meta.broker_id.0);
         self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| reply?.try_into())
     }

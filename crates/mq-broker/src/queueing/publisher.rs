@@ -6,7 +6,7 @@
 use super::Queues;
 use super::dead_letters::dead_letter_refused;
 use crate::api::{Acks, Error, Produced, invalid};
-use crate::produce::{Produce, has_size_waivers, queue_batch};
+use crate::produce::{Produce, queue_batch};
 use mq_auth::Session;
 use mq_model::config::TopicConfig;
 use mq_model::image::{Image, Topic};
@@ -274,7 +274,7 @@ impl Sender {
     ) -> Receipt {
         let (quorum, config) = (topic.partitions[self.partition as usize].quorum, state.config(topic));
         let push = |()| match state.batches.push(record, config.max_message_bytes as usize, oversize) {
-            Err(Error::BatchTooLarge { .. }) if waives_default_limit && has_size_waivers(&queues.node) => {
+            Err(Error::BatchTooLarge { .. }) if waives_default_limit => {
                 let max_bytes = config.waiving_default_size_limit(true).max_message_bytes;
                 state.batches.push(record, max_bytes as usize, Oversize::Refuse)
             }

@@ -5,8 +5,8 @@ use crate::api::{Error, invalid};
 use crate::kafka_acl::{Acl, Import};
 use mq_auth::{Password, Permission};
 use mq_model::access::{
-    Access, AccessKey, Change, CreateKey, KAFKA_ACLS, Mode, Operation, Origin, PasswordKeys, Resource, Rule,
-    Rules, check_user_name,
+    Access, AccessKey, Change, CreateKey, Mode, Operation, Origin, PasswordKeys, Resource, Rule, Rules,
+    check_user_name,
 };
 use mq_model::controller::Request;
 use std::net::IpAddr;
@@ -129,11 +129,10 @@ impl AccessCalls<'_> {
     /// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics. Repeating the call completes a partial import.
     ///
     /// # Errors
-    /// As for [`AccessCalls::change`], or there are too many ACLs, or the cluster's level is too low.
+    /// As for [`AccessCalls::change`], or there are too many ACLs.
     pub async fn import_kafka_acls(self, acls: &[Acl], validate_only: bool) -> Result<Import, Error> {
         self.all()?;
         let image = self.client.node().images.current();
-        self.client.count_if_error(image.require(KAFKA_ACLS))?;
         if acls.len() > IMPORTED_ACLS_MAX_COUNT {
             let problem = format!("{} are given; expected at most {IMPORTED_ACLS_MAX_COUNT}", acls.len());
             return self.client.count_if_error(Err(invalid("acls", problem)));
@@ -158,9 +157,9 @@ impl AccessCalls<'_> {
             Change::CreateUser(create) => create.decoy_seed = new_seed(),
             Change::PutUser(put) => {
                 put.decoy_seed = new_seed();
-                put.is_from_rabbitmq = self.client.node().images.current().has(crate::amqp::RABBITMQ_ACCESS);
+                put.is_from_rabbitmq = true;
             }
-            Change::AddRules(added) if self.client.node().images.current().has(KAFKA_ACLS) => {
+            Change::AddRules(added) => {
                 let unmarked = added.rules.iter_mut().filter(|rule| rule.origin() == Origin::Unrecorded);
                 unmarked.for_each(|rule| rule.set_origin(Origin::Native));
             }

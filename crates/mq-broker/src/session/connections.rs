@@ -7,13 +7,11 @@ use crate::broker::Parts;
 use crate::clients::open_connections::{ConnectionId, PROTOCOLS};
 use crate::each_broker::Answers;
 use mq_auth::Permission;
-use mq_model::Feature;
 use mq_model::access::Operation::{self, Alter, Describe};
 use mq_peer::wire::{call, response};
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 use std::collections::BTreeMap;
 
-const CONNECTIONS: Feature = Feature { name: "asking other brokers about connections", level: Level::THIRD };
 /// The longest reason, in bytes. With the words before it, it fits into the 255 bytes of AMQP's reply text.
 const REASON_BYTES_MAX: usize = 200;
 /// The longest user in a filter, in bytes. The filter is sent to every broker.
@@ -234,7 +232,7 @@ impl OperationCalls<'_> {
             Ok(selection.call(self.client.broker_id()).map(select).unwrap_or_default())
         };
         let Answers { items: replies, unanswered } =
-            surveyor.ask_each(self.client.session(), CONNECTIONS, requests, own_reply).await;
+            surveyor.ask_each(self.client.session(), requests, own_reply).await;
         let (mut items, mut count) = (Vec::new(), 0);
         for (broker, selected) in replies {
             count += selected.selected_count as usize;

@@ -4,15 +4,12 @@ use super::DiagnosisCalls;
 use crate::api::Error;
 use crate::each_broker::Answers;
 use mq_auth::Permission;
-use mq_model::Feature;
 use mq_model::access::Operation::Describe;
 use mq_model::image::{Image, Topic};
 use mq_node::forward::calls;
 use mq_peer::wire::response;
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 use std::cmp::Reverse;
-
-const DISK_USE: Feature = Feature { name: "asking other brokers about their disks", level: Level::THIRD };
 
 /// The file system of a broker's data directory.
 #[derive(Clone, Debug)]
@@ -79,7 +76,7 @@ impl DiagnosisCalls<'_> {
         let requests = brokers.into_iter().map(|broker| (broker, calls::MeasureDisk)).collect();
         let own_reply = self.client.node().local.disk_use();
         let Answers { items, unanswered } =
-            self.client.parts.surveyor.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
+            self.client.parts.surveyor.ask_each(self.client.session(), requests, own_reply).await;
         let image = self.client.node().images.current();
         let disks = items
             .into_iter()

@@ -8,7 +8,7 @@ use mq_auth::{AuditedChange, Permission};
 use mq_model::access::{Operation, ResourceType};
 use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, PermittedTopics,
-    Profile, RemoveMember, Reply, Request, SELF_ASSIGNED_GROUPS, SelfAssigned, Subscription, SyncAssignment,
+    Profile, RemoveMember, Reply, Request, SelfAssigned, Subscription, SyncAssignment,
 };
 use mq_node::forward::Caller;
 use mq_types::{BrokerId, ErrorReason};
@@ -45,9 +45,6 @@ impl GroupCalls<'_> {
         | Request::ClassicLeave(ClassicLeave { user, .. }) = &mut request
         {
             *user = self.client.session().logged_in_user().unwrap_or_default().to_owned();
-        }
-        if matches!(request, Request::SelfAssigned(_)) {
-            self.client.require_feature(SELF_ASSIGNED_GROUPS)?;
         }
         let request = match request {
             Request::List(list) => return Box::pin(self.list_groups(list)).await,

@@ -4,15 +4,13 @@
 use super::BrokerSession;
 use crate::amqp::{check_user_ids, keep_topic};
 use crate::api::{Error, invalid};
-use crate::produce::has_size_waivers;
 use crate::queueing::{QueuePartition, Receipt, ResolvedQueue, check_key, publish_run};
 use mq_auth::Meter;
 use mq_model::access::Operation::Write;
 use mq_model::config::TopicConfig;
 use mq_model::controller::{AddCompanion, QueueAction};
-use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
 use mq_model::image::{Companion, Image, Topic};
-use mq_model::queues::{Operation, PROVISIONAL_ROLLBACKS, ProvisionalRollback, Resolve};
+use mq_model::queues::{Operation, ProvisionalRollback, Resolve};
 use mq_node::{ResolvedPartition, record_bytes, wall_ms};
 use mq_queues::client::copies::with_new_record;
 use mq_queues::client::half;
@@ -179,7 +177,6 @@ impl HalfCalls<'_> {
         let client = self.client;
         let topic = self.writable(topic)?;
         client.charge(Meter::BytesIn, record_bytes(&record));
-        client.require_feature(kind.feature())?;
         client.count_if_error(self.check_record(&topic, &record))?;
         client.count_if_error(keep_topic(client.node(), &topic).await)?;
 
@@ -226,10 +223,6 @@ impl HalfCalls<'_> {
     pub async fn roll_back_provisionally(self, short: ShortHandle) -> Result<(), Error> {
         let (topic, handle) = self.lengthen(short).await?;
         let of = self.queue_with(&topic.name, Companion::Halves, handle).await?;
-        // Older replicas can store only a final rollback, so the check-back counts as unanswered.
-        if !self.client.node().images.current().has(PROVISIONAL_ROLLBACKS) {
-            return Ok(());
-        }
 
         let rollback = ProvisionalRollback { offset: handle.offset.0, keep_ms: half::ROLLED_BACK_KEEP_MS };
         self.client.queues().call(&of, Operation::RollBackProvisionally(rollback)).await.map(drop)
@@ -252,7 +245,7 @@ impl HalfCalls<'_> {
     /// The short form of a half message's handle.
     ///
     /// # Errors
-    /// The topic or the message is gone, or the cluster has had billions of partitions or changes.
+    /// The topic or the message is gone, or the cluster has had billions of partitions.
     pub fn shorten(self, handle: HalfHandle) -> Result<ShortHandle, Error> {
         let of = self.queue_of(handle.topic, Companion::Halves).ok_or_else(no_such_half)?;
         let (image, quorum) = (self.client.node().images.current(), of.resolved().quorum);
@@ -262,11 +255,7 @@ impl HalfCalls<'_> {
 
         let too_long = |_| Error::Internal { what: "the handle of a half message has no short form" };
         let upper_half = i32::try_from(quorum.0).map_err(too_long)?;
-        let lower_half = if image.has(UNIQUE_IDENTIFIERS) {
-            fingerprint(&image, handle.topic, quorum, handle.offset)
-        } else {
-            u32::try_from(handle.revision.0).map_err(too_long)?
-        };
+        let lower_half = fingerprint(&image, handle.topic, quorum, handle.offset);
         Ok(ShortHandle { log: i64::from(upper_half) << 32 | i64::from(lower_half), offset: handle.offset.0 })
     }
 
@@ -342,7 +331,7 @@ impl HalfCalls<'_> {
     /// Refuses now what the topic would refuse after the commit.
     fn check_record(self, topic: &Topic, record: &Record) -> Result<(), Error> {
         let node = self.client.node();
-        let is_waived = self.client.caller.waives_default_size_limit && has_size_waivers(node);
+        let is_waived = self.client.caller.waives_default_size_limit;
         let config = TopicConfig::of(topic).waiving_default_size_limit(is_waived);
         let mut trial = Batches::<()>::default();
         check_key(&config, record.key.is_some())?;

@@ -7,7 +7,7 @@ use super::Permissions;
 use crate::api::Error;
 use mq_auth::{Need, Permission};
 use mq_model::access::Operation::{self, Alter, Describe, Read};
-use mq_model::access::{KAFKA_ACLS, Mode, Origin};
+use mq_model::access::{Mode, Origin};
 use mq_model::groups::{GroupDescription, PermittedTopics, Subscription};
 use mq_model::image::{DeclaredQueue, Image, Topic};
 use std::sync::Arc;
@@ -89,16 +89,13 @@ impl KafkaAcls<'_> {
 
         let topics =
             subscription.topics.iter().filter(|name| !self.grants(Permission::topic(Describe, name)));
-        let mut unchecked = Subscription { topics: topics.cloned().collect(), ..Subscription::default() };
-        if !self.0.node.images.current().has(KAFKA_ACLS) {
-            unchecked.pattern.clone_from(&subscription.pattern);
-        }
+        let unchecked = Subscription { topics: topics.cloned().collect(), ..Subscription::default() };
         self.0.authorize_member(group, Some(&unchecked))
     }
 
     /// Whether patterns are restricted to the [`KafkaAcls::permitted_topics`].
     pub(super) fn restricts_patterns(self) -> bool {
-        self.0.authority().mode() == Mode::Enforce && self.0.node.images.current().has(KAFKA_ACLS)
+        self.0.authority().mode() == Mode::Enforce
     }
 
     /// Those of a pattern's topics that the client may subscribe to. `None`: all, including future ones.

@@ -13,7 +13,7 @@ use mq_groups::client::attempt::{Append, Attempt, Call, Step, Stored, Writes, Wr
 use mq_model::access::Operation::Write;
 use mq_model::config::TopicConfig;
 use mq_model::groups;
-use mq_model::groups::keys::{IDEMPOTENCY_KEYS, KeyId, Plan, PlannedBatch, Route};
+use mq_model::groups::keys::{KeyId, Plan, PlannedBatch, Route};
 use mq_model::image::Image;
 use mq_node::forward::Caller;
 use mq_node::{ResolvedPartition, TopicPartition, WhenFull, routing, wall_ms};
@@ -29,11 +29,6 @@ pub struct KeyedCalls<'a> {
 }
 
 impl<'a> KeyedCalls<'a> {
-    /// Whether the cluster's level has idempotency keys.
-    pub fn are_available(self) -> bool {
-        self.client.node().images.current().has(IDEMPOTENCY_KEYS)
-    }
-
     /// Stores records once for their idempotency key. The future may be dropped, which leaves the outcome unknown.
     ///
     /// # Errors
@@ -165,7 +160,7 @@ impl Run<'_> {
         if !image.is_known() {
             return Err(mq_node::NO_LEADER);
         }
-        image.require(IDEMPOTENCY_KEYS)
+        Ok(())
     }
 
     /// The plan that holds if this is the first attempt.

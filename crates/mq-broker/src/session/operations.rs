@@ -7,8 +7,7 @@ use crate::metadata::change_metadata;
 use mq_auth::Permission;
 use mq_engine::{GivenUp, Survivors};
 use mq_model::access::Operation::Alter;
-use mq_model::controller::{BALANCED_BYTES, Move, Request};
-use mq_model::image::Recovery;
+use mq_model::controller::{Move, Request};
 use mq_node::forward::calls;
 use mq_node::{NO_LEADER, ReportRequest, ResolvedPartition};
 use mq_types::{BrokerId, Offset, QuorumId, ReplicaId};
@@ -47,13 +46,9 @@ pub struct OperationCalls<'a> {
 
 impl OperationCalls<'_> {
     /// The size in bytes of each partition's largest replica, since a replica that is being copied will grow to that.
-    /// Empty while the controller's leader may be too old to use it.
     pub(super) async fn sizes_to_balance(self) -> BTreeMap<QuorumId, u64> {
         let mut sizes_bytes = BTreeMap::new();
         let image = self.client.node().images.current();
-        if !image.has(BALANCED_BYTES) {
-            return sizes_bytes;
-        }
 
         let quorums = image.partitions().map(|(_, partition)| partition.quorum).collect();
         let survey =
@@ -108,7 +103,6 @@ impl OperationCalls<'_> {
     async fn survivors(self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
         let (quorum, image) =
             (partition.quorum, self.client.node().router.confirmed_image(&self.client.caller).await?);
-        image.require(Recovery::FEATURE)?;
         let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let request = ReportRequest { quorums: vec![quorum], findings: false };
         let survey = self.client.diagnosis().survey_in(Arc::clone(&image), request).await;

@@ -9,7 +9,7 @@ use mq_auth::Meter;
 use mq_model::access::Operation::Write;
 use mq_model::controller::Request;
 use mq_model::image::Topic;
-use mq_model::queues::{Operation, Peek, Peeked, RECALLS, Recall, Selection};
+use mq_model::queues::{Operation, Peek, Peeked, Recall, Selection};
 use mq_node::forward::calls;
 use mq_node::{ResolvedPartition, jittered, record_bytes};
 use mq_queues::RecordInfo;
@@ -183,7 +183,6 @@ impl PublishCalls<'_> {
     ) -> Result<(), Error> {
         let (client, node) = (self.client, self.client.node());
         client.require_topic(Write, &from.topic.name)?;
-        client.count_if_error(node.images.current().require(RECALLS))?;
         let bounds = client.bounds(from).await?;
         let location = if offset < bounds.log_start { self.carried_to(from, offset).await? } else { offset };
         let record = match (bounds.log_start..bounds.high_watermark).contains(&location) {

@@ -7,7 +7,6 @@ use super::stats::is_whole;
 use crate::api::Error;
 use crate::queueing::ResolvedQueue;
 use futures::{StreamExt, TryStreamExt, stream};
-use mq_model::amqp::MANAGEMENT;
 use mq_node::{NO_LEADER, Services};
 use mq_peer::wire::call;
 use mq_peer::wire::response::{Flow, QueueTotals};
@@ -50,7 +49,6 @@ impl StatsCalls<'_> {
     /// # Errors
     /// A partition has no leader that answers.
     pub async fn queue_figures(self, queues: &[ResolvedQueue]) -> Result<Vec<Option<QueueFigures>>, Error> {
-        self.client.node().images.current().require(MANAGEMENT)?;
         let only_topic = if let [only] = queues { only.topic.id.0.to_vec() } else { Vec::new() };
         let call =
             call::Totals { of_queues: true, with_exclusive: true, topic_id: only_topic, of_resources: false };

@@ -9,7 +9,7 @@ use mq_model::access::Operation::Read;
 use mq_model::config::QueueConfig;
 use mq_model::controller::Configure;
 use mq_model::image::{DeclaredQueue, Topic};
-use mq_model::queues::{Condition, Operation, feature_of_filter};
+use mq_model::queues::{Condition, Operation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl QueueCalls<'_> {
         loop {
             let mut queue = self.find_or_create(topic, group, QueueDefaults::RocketMq, filter).await?;
             if leaves_order_open(&queue) {
-                let set = [(KEY_ORDER.to_owned(), self.message_group_order().to_owned())].into();
+                let set = [(KEY_ORDER.to_owned(), QueueConfig::EXCEPT_AMQP.to_owned())].into();
                 queue = Box::pin(self.apply_configs(topic, group, Configure { set, ..Configure::default() }))
                     .await?;
             }
@@ -136,16 +136,10 @@ impl QueueCalls<'_> {
             }
             QueueDefaults::ZeroMq => vec![("attempts.max", "-1"), ("backoff.ms", "0")],
             QueueDefaults::RocketMq => {
-                let order = self.message_group_order();
+                let order = QueueConfig::EXCEPT_AMQP;
                 vec![("start", "earliest"), (KEY_ORDER, order), ("attempts.max", "17"), ("backoff.ms", "0")]
             }
         }
-    }
-
-    /// The value of `key.order` that keeps the order of RocketMQ's message groups.
-    fn message_group_order(self) -> &'static str {
-        let has_exception = self.client.node().images.current().has(QueueConfig::ORDER_EXCEPT_AMQP);
-        if has_exception { QueueConfig::EXCEPT_AMQP } else { "true" }
     }
 
     fn filter_config(self, filter: &str) -> Result<BTreeMap<String, String>, Error> {
@@ -153,8 +147,7 @@ impl QueueCalls<'_> {
             return Ok(BTreeMap::new());
         }
         let parsed = filter.parse::<Condition>().map_err(|error| invalid("filter", error));
-        let image = self.client.node().images.current();
-        self.client.count_if_error(parsed.and_then(|parsed| image.require(feature_of_filter(&parsed))))?;
+        self.client.count_if_error(parsed)?;
         Ok([(QueueConfig::FILTER.to_owned(), filter.to_owned())].into())
     }
 

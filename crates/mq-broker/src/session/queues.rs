@@ -11,15 +11,15 @@ use crate::queueing::{
 };
 use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
+use mq_model::access::ADMIN_ROLE;
 use mq_model::access::Operation as Right;
 use mq_model::access::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
-use mq_model::access::{ADMIN_ROLE, ROTATION};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::image::{DELAYED_MESSAGES_TOPIC, DeclaredQueue, GroupConfigs, topic_of_companion};
 use mq_model::queues::{
-    Ack, Acknowledge, Delivery, Item, LOCK_RELEASES, Operation, Peek, Peeked, Presence, Pull, Pulled, Reply,
-    Summary, Token, Tokens, Verdict,
+    Ack, Acknowledge, Delivery, Item, Operation, Peek, Peeked, Presence, Pull, Pulled, Reply, Summary, Token,
+    Tokens, Verdict,
 };
 use mq_node::forward::Caller;
 use mq_node::jittered;
@@ -218,9 +218,6 @@ impl QueueCalls<'_> {
                 self.client.count_if_error(self.client.permissions().authorize_purge(topic, group))?;
             }
             _ => self.authorize_operator((Read, &of.queue.topic.name), (Alter, &of.queue.group))?,
-        }
-        if matches!(change, Operation::ReleaseLocks(_)) {
-            self.client.count_if_error(self.client.node().images.current().require(LOCK_RELEASES))?;
         }
 
         let action = records_change(of, &change)
@@ -428,7 +425,7 @@ impl QueueCalls<'_> {
         let own = self.client.acting_user();
         let mut known = std::iter::once(acting).chain(&queue.topic.queues[&queue.group].successors);
         let is_new = !own.name.is_empty() && !known.any(|user| user.name == own.name && !user.is_deleted);
-        if !is_new || !image.has(ROTATION) || QueueConfig::dead_letter_topic(queue.configs()).is_some() {
+        if !is_new || QueueConfig::dead_letter_topic(queue.configs()).is_some() {
             return Ok(());
         }
 

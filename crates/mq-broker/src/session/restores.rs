@@ -3,7 +3,6 @@
 use super::backups::{BackupCalls, is_unknown, refused};
 use mq_archive::{ArchiveError, Found, Manifest, Purpose, RestorePlan, Selection};
 use mq_model::api::{Error, invalid};
-use mq_model::archive::ARCHIVE;
 use mq_model::config::TopicConfig;
 use mq_model::controller::{ArchiveAction, Backups, Forget};
 use mq_model::image::{Catalog, Restore};
@@ -58,7 +57,6 @@ impl BackupCalls<'_> {
         let validate_only = request.validate_only;
         let (backup, restore) = self.choose_restore(request).await?;
         let image = self.client.node().images.current();
-        image.require(ARCHIVE)?;
 
         let manifest = backup.archive.manifest(restore.backup.id()).await.map_err(refused)?;
         // Records that logins have guarded must not come out through a new cluster that has none yet.

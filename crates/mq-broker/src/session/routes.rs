@@ -1,7 +1,6 @@
 //! What the routes of RocketMQ's classic clients are made of. Every client that may connect may know it.
 
 use super::BrokerSession;
-use mq_model::image::BrokerInfo;
 use mq_types::BrokerId;
 
 /// A broker that serves RocketMQ's remoting protocol.
@@ -31,7 +30,7 @@ impl<'a> RouteCalls<'a> {
     pub fn is_remoting_served(self) -> bool {
         let image = self.client.node().images.current();
         // A broker serves clients before the image has its endpoints.
-        let is_served_here = image.has(BrokerInfo::REMOTING) && !self.own_endpoints().is_empty();
+        let is_served_here = !self.own_endpoints().is_empty();
         is_served_here || image.brokers.values().any(|info| !info.remoting_endpoints.is_empty())
     }
 

@@ -4,7 +4,6 @@ use super::backups::{BackupCalls, refused};
 use super::restores::new_token;
 use mq_archive::{ArchiveError, Found, Prospects, Purpose, Rival, Selection};
 use mq_model::api::{Error, invalid};
-use mq_model::archive::{FAILOVER, STANDBY};
 use mq_model::controller::ArchiveAction;
 use mq_model::image::{Backup, Promotion, Restore, Standby};
 
@@ -59,7 +58,6 @@ impl BackupCalls<'_> {
     ) -> Result<BegunStandby, Error> {
         let all = self.list().await?;
         let image = self.client.node().images.current();
-        image.require(STANDBY)?;
         let selection = Selection { archive_id, ..Selection::default() };
         let mut backup =
             selection.choose_to_restore(all, Purpose::default(), image.archive_id()).map_err(refused)?;
@@ -129,11 +127,7 @@ impl BackupCalls<'_> {
         if !accepts_incomplete && let Some(obstacle) = obstacle {
             return Err(invalid("backup", obstacle));
         }
-        let can_fence = self.client.node().images.current().has(FAILOVER);
-        // Below that level, backups do not record a hand-over. A required backup is the one that it has printed.
-        let is_switchover = !can_fence && backup_number_min > 0;
-        let rival = if is_switchover { None } else { rival };
-        promotion.fences = decide_fencing(fencing, standby.promotion, rival, can_fence)?;
+        promotion.fences = decide_fencing(fencing, standby.promotion, rival)?;
 
         // Without a number, a forced promotion does not wait for the store.
         if !matches!(problem, Some(ArchiveError::StoreFailed { .. } | ArchiveError::NoStore)) {
@@ -170,12 +164,7 @@ impl BackupCalls<'_> {
 }
 
 /// Whether a promotion fences. `earlier`: the request for a promotion that is still under way.
-fn decide_fencing(
-    fencing: Fencing,
-    earlier: Option<Promotion>,
-    rival: Option<Rival>,
-    can_fence: bool,
-) -> Result<bool, Error> {
+fn decide_fencing(fencing: Fencing, earlier: Option<Promotion>, rival: Option<Rival>) -> Result<bool, Error> {
     match (fencing, earlier, rival) {
         (Fencing::Fence, ..) => Ok(true),
         (Fencing::Rehearsal, Some(Promotion { fences: true, .. }), _) => {
@@ -184,19 +173,16 @@ fn decide_fencing(
         (Fencing::Rehearsal, ..) => Ok(false),
         // Repeating a rehearsal with another flag must not fence the primary.
         (Fencing::Undecided, Some(earlier), _) => Ok(earlier.fences),
-        (Fencing::Undecided, None, None) => Ok(can_fence),
-        (Fencing::Undecided, None, Some(rival)) => {
-            Err(invalid("promotion", describe_choice(&rival, can_fence)))
-        }
+        (Fencing::Undecided, None, None) => Ok(true),
+        (Fencing::Undecided, None, Some(rival)) => Err(invalid("promotion", describe_choice(&rival))),
     }
 }
 
-fn describe_choice(rival: &Rival, can_fence: bool) -> String {
-    let raise = if can_fence { "" } else { "run `mqctl cluster raise-level` and " };
+fn describe_choice(rival: &Rival) -> String {
     match rival {
         Rival::Primary { backup_age_ms } => format!(
             "the primary may still be running (the newest usable backup is {} s old, and shows no hand-over); to fail \
-             over and stop its writes, {raise}add --fence; to let both clusters accept writes, add --rehearsal",
+             over and stop its writes, add --fence; to let both clusters accept writes, add --rehearsal",
             backup_age_ms / 1_000
         ),
         Rival::Successor { archive_id } => format!(

@@ -8,7 +8,6 @@ use crate::each_broker::Answers;
 use crate::figures::history::{Key, Metric, Resolution, STEP_COUNT};
 use crate::queueing::ResolvedQueue;
 use mq_auth::Permission;
-use mq_model::Feature;
 use mq_model::access::Operation::Describe;
 use mq_model::groups::{GroupDescription, GroupPage, List, Request};
 use mq_model::image::Topic;
@@ -16,14 +15,11 @@ use mq_node::forward::Call;
 use mq_node::{Position, Services, Tail, wall_ms};
 use mq_peer::wire::call;
 use mq_peer::wire::response::{QueueTotals, Resources, TopicTotals};
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-const STATS: Feature = Feature { name: "asking other brokers for their statistics", level: Level::FIFTH };
-const RESOURCES: Feature =
-    Feature { name: "asking other brokers for their resource usage", level: Level::FOURTEENTH };
 /// One list measures the lag in so many partitions, over all groups. The lag of further groups is unknown.
 const LAG_PARTITIONS_MAX_COUNT: usize = 500_000;
 /// The brokers are asked when so many of them have come together.
@@ -127,11 +123,6 @@ impl StatsCalls<'_> {
     }
 
     async fn all_resources(self) -> Result<BTreeMap<BrokerId, Resources>, Error> {
-        let node = self.client.node();
-        if !node.images.current().has(RESOURCES) {
-            return Ok(BTreeMap::from([(node.meta.broker_id, node.local.resources())]));
-        }
-
         let call = call::Totals { of_resources: true, ..Default::default() };
         let answers = self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
         Ok(answers
@@ -261,7 +252,7 @@ impl StatsCalls<'_> {
             surveyor.brokers_to_ask(None)?.into_iter().map(|broker| (broker, call.clone())),
         );
         let _permit = surveyor.permits.acquire().await;
-        Ok(surveyor.ask_each(session, STATS, calls, async { Ok(own_reply()) }).await)
+        Ok(surveyor.ask_each(session, calls, async { Ok(own_reply()) }).await)
     }
 }
 

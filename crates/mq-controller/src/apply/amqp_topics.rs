@@ -5,7 +5,8 @@
 
 use mq_model::config::TopicConfig;
 use mq_model::controller::Declare;
-use mq_model::image::{DeclaredQueue, Host, Image, QueueInfo, QueueName, SHARED_TOPICS, Topic};
+use mq_model::image::{DeclaredQueue, Host, Image, QueueInfo, QueueName, Topic};
+use mq_model::old_levels::SHARED_TOPICS;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

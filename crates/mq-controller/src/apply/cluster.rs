@@ -10,7 +10,7 @@ use crate::Rejection;
 use mq_model::controller::Reply;
 use mq_model::image::identifiers::first_producer_id;
 use mq_model::image::{BrokerConfigs, BrokerInfo, Drain, Image, ReplicaInfo, ReportedHealth};
-use mq_model::queues::TTL_HISTORY;
+use mq_model::old_levels::TTL_HISTORY;
 use mq_types::{BrokerId, DirectoryId, Level, ReplicaId};
 use std::sync::Arc;
 

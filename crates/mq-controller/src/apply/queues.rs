@@ -8,12 +8,12 @@ use super::amqp_topics::{adopt_topic, change_host, keep_topic, release_topic};
 use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
-use mq_model::amqp::RABBITMQ_ACCESS;
 use mq_model::config::{GroupConfig, QueueConfig};
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange, Reply};
 use mq_model::image::{
     Companion, DELAYED_MESSAGES_TOPIC, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic,
 };
+use mq_model::old_levels::RABBITMQ_ACCESS;
 use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,6 @@ use super::restore::{
 use super::topics::{delete_topic, remove_topic};
 use crate::rejection::Rejection;
 use mq_model::access::Mode;
-use mq_model::archive::FAILOVER;
 use mq_model::controller::{
     BeginStep, ClosedQueue, FinishRestore, FollowedTopic, Recopy, StepAction, StepChange,
 };
@@ -17,6 +16,7 @@ use mq_model::image::{
     Image, Predecessor, Promoted, Promotion, QueueInfo, Restore, Restored, Schedule, Standby, Step,
     Successor, Topic,
 };
+use mq_model::old_levels::FAILOVER;
 use mq_model::wire::placement_from_wire;
 use mq_types::{QuorumId, Term, TopicId};
 use std::sync::Arc;

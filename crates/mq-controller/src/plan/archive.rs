@@ -6,8 +6,7 @@ use crate::options::Options;
 use crate::placement::{LeaderView, place_added_partitions, place_replicas};
 use mq_model::api::{Error, invalid};
 use mq_model::controller::{ArchiveAction, ArchiveChange, ClosedTopic, Recopy, StepAction};
-use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
-use mq_model::image::{DAMAGE, Image, Schedule};
+use mq_model::image::{Image, Schedule};
 use mq_model::wire::placement_to_wire;
 use mq_types::QuorumId;
 use mq_types::name::check_topic_name;
@@ -74,12 +73,6 @@ fn plan_closed_topic(
     view: &LeaderView,
     options: &Options,
 ) -> Result<(), Error> {
-    if !image.has(DAMAGE) {
-        topic.ends.clear();
-    }
-    if !image.has(UNIQUE_IDENTIFIERS) {
-        topic.base_term = 0;
-    }
     let old = image.topics.get(&topic_id(&topic.topic_id));
     let count = topic.stored_below.len() as u32;
     let added_count = count.saturating_sub(old.map_or(0, |old| old.partitions.len() as u32));

@@ -130,7 +130,6 @@ pub(super) fn raise_level(
     level: Option<Level>,
 ) -> Result<ClusterCommand, Error> {
     let supported = image.brokers.values().map(|info| info.levels.newest).min();
-    let level = level.filter(|_| !mq_types::planted!("raise_skips_to_newest_level"));
     let level = level.or(supported).unwrap_or(image.level);
     if let Some(broker) = view.silent.first().filter(|_| level > image.level) {
         let problem = format!(

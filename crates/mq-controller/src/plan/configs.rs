@@ -3,25 +3,19 @@
 //! Of a broker's configs only the defaults for topics have an effect: a broker takes its own settings from its file.
 
 use crate::Options;
-use mq_model::Feature;
 use mq_model::api::{Error, invalid};
-use mq_model::archive::PINS;
-use mq_model::config::topic_defaults::{CHANGED_DEFAULTS, defaults_in, has_effect};
+use mq_model::config::topic_defaults::{defaults_in, has_effect};
 use mq_model::config::{MIN_INSYNC_REPLICAS, TopicConfig};
-use mq_model::image::{BrokerConfigs, Image, Topic};
+use mq_model::image::{BrokerConfigs, Image};
 use mq_types::BrokerId;
 use std::collections::BTreeMap;
 
 /// A value may have this many bytes for each partition of its topic. Only lists of replicas come near it.
 const VALUE_BYTES_PER_PARTITION_MAX: usize = 256;
 
-const LATE_TIERING: Feature =
-    Feature { name: "enabling tiered storage for an existing topic", level: PINS.level };
-
 /// Checks the configs that are to be set on a topic with so many partitions. `field` is the request's field that holds
 /// them, for errors.
 pub(super) fn check_configs(
-    image: &Image,
     options: &Options,
     field: &'static str,
     configs: &BTreeMap<String, String>,
@@ -30,9 +24,6 @@ pub(super) fn check_configs(
     let config = TopicConfig::parse(configs).map_err(|error| invalid(field, error))?;
     TopicConfig::check_tiering(field, &BTreeMap::new(), configs)?;
     for (key, value) in configs {
-        if let Some(feature) = TopicConfig::feature_of(key, Some(value)) {
-            image.require(feature)?;
-        }
         let bytes_max = VALUE_BYTES_PER_PARTITION_MAX * partition_count;
         if value.len() > bytes_max {
             let problem =
@@ -48,20 +39,6 @@ pub(super) fn check_configs(
         let problem =
             format_args!("{key}={asked} is more than a request may have; limits.request_bytes_max is {max}");
         return Err(invalid(field, problem));
-    }
-    Ok(())
-}
-
-/// Brokers learn of a config at different times. Without pins, a leader that has not heard of tiering may empty the list of
-/// objects for which other replicas have evicted, whether a backup or an earlier leader has uploaded them. A topic that is
-/// created as a tiered one has no such leader.
-pub(super) fn check_late_tiering(
-    image: &Image,
-    topic: &Topic,
-    set: &BTreeMap<String, String>,
-) -> Result<(), Error> {
-    if TopicConfig::is_tiered(set) && !TopicConfig::is_tiered(&topic.configs) {
-        image.require(LATE_TIERING)?;
     }
     Ok(())
 }
@@ -93,8 +70,7 @@ pub(super) fn check_broker_configs(
     image: &Image,
     options: &Options,
 ) -> Result<(), Error> {
-    image.require(BrokerConfigs::FEATURE)?;
-    check_defaults(change, image, options)?;
+    check_defaults(change, options)?;
     let mut after = image.broker_configs.get(&change.broker.map(BrokerId)).cloned().unwrap_or_default();
     change.apply_to(&mut after);
     let texts = after.keys().chain(after.values()).chain(&change.unset);
@@ -105,7 +81,7 @@ pub(super) fn check_broker_configs(
 }
 
 /// Checks the defaults that a change sets.
-fn check_defaults(change: &BrokerConfigs, image: &Image, options: &Options) -> Result<(), Error> {
+fn check_defaults(change: &BrokerConfigs, options: &Options) -> Result<(), Error> {
     for (name, value) in defaults_in(&change.set).filter(|(name, value)| has_effect(name, value)) {
         if change.broker.is_some() {
             return Err(invalid("broker", format_args!("the default of {name} is the same on all brokers")));
@@ -116,9 +92,8 @@ fn check_defaults(change: &BrokerConfigs, image: &Image, options: &Options) -> R
                 "remote.storage.enable has no default: it cannot be switched off again",
             ));
         }
-        image.require(CHANGED_DEFAULTS)?;
         let as_on_a_topic = [(name.to_owned(), value.clone())].into();
-        check_configs(image, options, "set", &as_on_a_topic, 1)?;
+        check_configs(options, "set", &as_on_a_topic, 1)?;
     }
     Ok(())
 }

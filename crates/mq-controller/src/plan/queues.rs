@@ -6,28 +6,21 @@ use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
 use crate::options::Options;
 use crate::placement::{LeaderView, place_replicas};
 use crate::shares::GROUPS_MAX_COUNT;
-use mq_model::Feature;
-use mq_model::access::ROTATION;
-use mq_model::amqp::ISOLATED_NAMES;
 use mq_model::api::{Error, invalid};
-use mq_model::config::{GroupConfig, QueueConfig};
+use mq_model::config::QueueConfig;
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
 use mq_model::image::{
     Companion, DELAYED_MESSAGES_TOPIC, DELAYED_ROUTING, DeclaredQueue, GroupConfigs, Image,
-    QUEUES_PER_TOPIC_MAX_COUNT, SHARED_TOPICS, Topic, UNRESOLVED_GROUP,
+    QUEUES_PER_TOPIC_MAX_COUNT, Topic, UNRESOLVED_GROUP,
 };
-use mq_model::pattern::{PCRE_PATTERNS, PartialPattern};
 use mq_model::wire::brokers_to_wire;
+use mq_types::TopicId;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
-use mq_types::{Level, TopicId};
 use prost::Message;
 use std::collections::BTreeMap;
 
 /// What a batch has besides the body of an AMQP message, at most, in bytes.
 const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
-
-/// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
-const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
 
 /// Checks what a client may get wrong, and places a new topic.
 pub(super) fn plan_queue_change(
@@ -52,30 +45,20 @@ pub(super) fn plan_queue_change(
             format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; delete some");
         return Err(invalid("arguments", problem));
     }
-    change.action.iter_mut().try_for_each(|action| plan_acting_user(action, image))?;
     let host = image.topology.hosts.get(&change.host);
     match &mut change.action {
         None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
         Some(QueueAction::ConfigureGroup(configs)) => check_group_configs(configs, image, &change.name)?,
         Some(QueueAction::Declare(declare)) => {
-            if declare.queue.is_isolated {
-                image.require(ISOLATED_NAMES)?;
-            }
             QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;
-            if !declare.queue.has_adopted_topic || image.has(SHARED_TOPICS) {
-                let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
-                declare.topic_configs.insert("max.message.bytes".to_owned(), bytes_max.to_string());
-            }
+            let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
+            declare.topic_configs.insert("max.message.bytes".to_owned(), bytes_max.to_string());
             if !declare.queue.has_adopted_topic && image.topology.queue(&change.host, &change.name).is_none()
             {
                 place_topic(image, view, options, declare)?;
             }
         }
-        Some(QueueAction::DeclareExchange(exchange)) if exchange.is_isolated => {
-            image.require(ISOLATED_NAMES)?;
-        }
-        Some(QueueAction::KeepTopic(_)) => image.require(SHARED_TOPICS)?,
         Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,
         Some(QueueAction::SetHost(settings)) => {
             hosts::check_host(&change.host, settings)?;
@@ -83,9 +66,6 @@ pub(super) fn plan_queue_change(
         }
         Some(QueueAction::SetPolicy(policy)) => {
             hosts::check_policy(&change.name, policy)?;
-            if PartialPattern::needs_translation(&policy.pattern) {
-                image.require(PCRE_PATTERNS)?;
-            }
             let is_new = host.is_none_or(|host| !host.policies.contains_key(&change.name));
             hosts::check_room(&image.topology, 0, usize::from(is_new))?;
         }
@@ -97,9 +77,6 @@ pub(super) fn plan_queue_change(
 fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<(), Error> {
     check_group_name(group).map_err(|error| invalid("group", error))?;
     QueueConfig::features(&configure.set).try_for_each(|feature| image.require(feature))?;
-    if !configure.start_offsets.is_empty() {
-        image.require(GroupConfig::FEATURE)?;
-    }
     let topic = TopicId::from_slice(&configure.topic_id).and_then(|id| image.topics.get(&id));
     let Some(topic) = topic else { return Ok(()) }; // refused when it is applied
     check_companion_configs(topic, group, configure)?;
@@ -153,19 +130,6 @@ fn place_topic(
     Ok(())
 }
 
-/// Leaves out the user while an older broker may have to apply the change.
-fn plan_acting_user(action: &mut QueueAction, image: &Image) -> Result<(), Error> {
-    match action {
-        QueueAction::Configure(Configure { adds_successor: true, .. }) => image.require(ROTATION)?,
-        _ if image.has(ACTING_USERS) => {}
-        QueueAction::Configure(Configure { takes_over: true, .. }) => image.require(ACTING_USERS)?,
-        QueueAction::Configure(configure) => configure.acting_user = None,
-        QueueAction::Declare(declare) => declare.acting_user = None,
-        _ => {}
-    }
-    Ok(())
-}
-
 fn check_group_configs(change: &GroupConfigs, image: &Image, group: &str) -> Result<(), Error> {
     check_group_name(group).map_err(|error| invalid("group", error))?;
     if group == DeclaredQueue::GROUP {
@@ -188,7 +152,6 @@ fn plan_companion(
     options: &Options,
 ) -> Result<(), Error> {
     let kind = add.kind();
-    image.require(kind.feature())?;
     if add.is_for_exchanges {
         image.require(DELAYED_ROUTING)?;
         if image.topic(DELAYED_MESSAGES_TOPIC).is_none() {

@@ -237,15 +237,13 @@ fn principal_quota(user: &str, quota: Option<Quota>) -> Change {
 }
 
 #[test]
-fn origins_and_placeholders_wait_for_level_14_and_survive_a_snapshot() {
-    let mut old = at_level(Level::THIRTEENTH);
+fn origins_and_placeholders_survive_a_snapshot() {
     let mut new = at_level(Level::FOURTEENTH);
     let native = add(Rule { origin: Origin::Native.into(), ..rule("ada") });
     for change in
         [native, kafka_acl("ada"), kafka_acl("CN=etl"), principal_quota("late", Some(Quota::default()))]
     {
         let request = Request::ChangeAccess { change, validate_only: false };
-        assert!(old.ask(request.clone()).unwrap_err().contains("needs level 14"));
         new.ask(request).unwrap();
     }
 
@@ -274,7 +272,7 @@ fn a_placeholder_lasts_until_it_is_unused_or_its_user_is_created() {
 }
 
 #[test]
-fn topic_permissions_and_isolation_wait_for_level_14_and_survive_a_snapshot() {
+fn topic_permissions_and_isolation_survive_a_snapshot() {
     let request = |change| Request::ChangeAccess { change, validate_only: false };
     let in_shop = |action| {
         let (host, name) = ("shop".to_owned(), "events".to_owned());
@@ -286,9 +284,6 @@ fn topic_permissions_and_isolation_wait_for_level_14_and_survive_a_snapshot() {
     let set = request(Change::SetTopicPermission(set.into()));
     let declare =
         in_shop(QueueAction::DeclareExchange(Exchange { is_isolated: true, ..Exchange::default() }));
-    for request in [set.clone(), declare.clone()] {
-        assert!(at_level(mq_types::Level::THIRTEENTH).ask(request).unwrap_err().contains("needs level 14"));
-    }
 
     let mut operator = at_level(mq_types::Level::FOURTEENTH);
     let user = PutUser { name: "app".to_owned(), is_from_rabbitmq: true, ..PutUser::default() };

@@ -105,15 +105,6 @@ fn a_later_user_of_the_same_name_is_somebody_else() {
 }
 
 #[test]
-fn no_user_is_stored_below_the_third_level() {
-    let mut operator = at_level(Level::SECOND);
-    declare(&mut operator, "eve");
-    configure(&mut operator, user("eve"), set(TOPIC, "b")).unwrap();
-    assert_eq!([stored(&operator, "amqp"), stored(&operator, "g")], [None, None]);
-    assert!(configure(&mut operator, user("admin"), take_over()).unwrap_err().contains("needs level 3"));
-}
-
-#[test]
 fn a_queue_keeps_its_bytes() {
     let without_user = QueueInfo { id: 7, ..QueueInfo::default() };
     assert_eq!(QueueInfo::decode(&b"\x08\x07"[..]).as_ref(), Ok(&without_user));

@@ -6,8 +6,7 @@ mod sequences;
 
 use crate::images::create;
 use cluster::{Cluster, copy_count};
-use mq_model::controller::Request;
-use mq_types::{Level, QuorumId};
+use mq_types::QuorumId;
 use std::collections::BTreeMap;
 
 const GIB: u64 = 1 << 30;
@@ -114,15 +113,6 @@ fn nothing_is_copied_for_a_small_or_uncertain_gain_in_bytes() {
         assert_eq!(cluster.rebalance(sizes(&cluster, &sizes_bytes)), [], "{why}");
     }
     assert_eq!(cluster.rebalance(sizes(&cluster, &[9 * GIB, 9 * GIB])), [], "broker 2 has not reported");
-}
-
-#[test]
-fn sizes_wait_for_level_14() {
-    let mut cluster = with_topics(2, &[&[&[1], &[1]]]);
-    cluster.image.level = Level::THIRTEENTH;
-    let request = Request::Rebalance { sizes_bytes: sizes(&cluster, &[1, 1]), validate_only: false };
-    assert!(cluster.plan(request).unwrap_err().to_string().contains("needs level 14"));
-    assert_eq!(copy_count(&cluster.rebalance(BTreeMap::new())), 1);
 }
 
 #[test]

@@ -61,9 +61,8 @@ fn none_can_affect_the_producers_of_a_topic_or_the_queues_of_amqp() {
 }
 
 #[test]
-fn the_newer_configs_wait_for_level_14_and_queues_get_only_their_own() {
+fn queues_get_only_their_own_configs() {
     let queue = Configure { topic_id: topic_id(1).0.to_vec().into(), ..Configure::default() };
-    let mut old = at_level(Level::THIRTEENTH);
     let mut new = at_level(Level::FOURTEENTH);
     for action in [
         of_group(&[("consumer.session.timeout.ms", "60000")], &[]),
@@ -73,7 +72,6 @@ fn the_newer_configs_wait_for_level_14_and_queues_get_only_their_own() {
         of_group(&[("locks.max", "200")], &[]),
         of_group(&[("share.session.timeout.ms", "60000")], &[]),
     ] {
-        assert!(change(&mut old, "g", action.clone()).unwrap_err().contains("needs level 14"));
         change(&mut new, "g", action).unwrap();
     }
 

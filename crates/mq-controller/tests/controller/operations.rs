@@ -4,7 +4,6 @@ use crate::images::{brokers, create, delete, directory, refused, replica};
 use crate::operator::{Operator, info, join};
 use mq_controller::{Command, Options, Rejection};
 use mq_model::Feature;
-use mq_model::access::{Change, Operation, Resource, ResourceType, Rule, Rules};
 use mq_model::controller::{Move, Reply, Request};
 use mq_model::image::{BrokerInfo, Drain, ReportedHealth};
 use mq_types::{BrokerId, Level, Levels, QuorumId};
@@ -321,21 +320,6 @@ fn the_level_rises_only_when_all_brokers_support_it_and_then_keeps_old_ones_out(
     assert_eq!(operator.ask(raise(Some(1))).unwrap_err(), said);
     let old = Rejection::LevelUnsupported { broker: BrokerId(3), levels: Levels::default(), level: Level(2) };
     refused(&mut (*operator.image()).clone(), &join(3, info(3)), &old);
-}
-
-#[test]
-fn rules_that_a_broker_of_the_first_level_would_misread_wait_for_the_second() {
-    let mut operator = Operator::of(1, &[]);
-    for (operation, kind) in
-        [(Operation::DescribeConfigs, ResourceType::Topic), (Operation::Create, ResourceType::Cluster)]
-    {
-        let resource =
-            Resource { kind: kind.into(), name: String::new(), is_prefix: kind == ResourceType::Topic };
-        let rule = Rule { subject: "*".to_owned(), resource, operation: operation.into(), ..Rule::default() };
-        let change = Change::AddRules(Rules { rules: vec![rule] });
-        let said = operator.ask(Request::ChangeAccess { change, validate_only: false }).unwrap_err();
-        assert!(said.contains("needs level 2"), "{said}");
-    }
 }
 
 #[test]

@@ -90,14 +90,3 @@ fn a_deleted_host_leaves_nothing_and_takes_no_late_declaration() {
     operator.ask(declare()).unwrap_err();
     assert!(operator.image().topology.hosts.is_empty());
 }
-
-#[test]
-fn hosts_and_policies_wait_for_their_level() {
-    let mut operator = at_level(Level::ELEVENTH);
-    for request in [
-        in_shop("", QueueAction::SetHost(HostSettings::default())),
-        set_policy("p", "", 0, ("max-length", 5)),
-    ] {
-        assert!(operator.ask(request).unwrap_err().contains("level"));
-    }
-}

@@ -4,7 +4,7 @@ use crate::operator::Operator;
 use mq_controller::{ClusterCommand, Command};
 use mq_model::controller::{RecoverPartition, Request};
 use mq_model::image::{Image, Recovery};
-use mq_types::{Level, QuorumId};
+use mq_types::QuorumId;
 use prost::Message;
 
 #[test]
@@ -27,7 +27,6 @@ fn a_recovery_keeps_its_bytes() {
     assert_eq!(kept.encode_to_vec(), b"\x08\x01\x10\x02\x1a\x01\x03");
 
     let request = Request::RecoverPartition { recovery, validate_only: true };
-    assert_eq!(request.feature().map(|feature| feature.level), Some(Level::THIRD));
     assert_eq!(Request::decode(&request.encode()).unwrap().encode(), request.encode());
 }
 

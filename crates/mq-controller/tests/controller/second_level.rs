@@ -1,4 +1,4 @@
-//! The configs and requests of Kafka's tools that wait for level 2.
+//! The configs and requests of Kafka's tools that level 2 has added.
 
 use crate::images::{brokers, configs, topic_id};
 use crate::operator::{Operator, info, join};
@@ -31,7 +31,7 @@ fn of_broker(broker: Option<u32>, value: &str) -> BrokerConfigs {
 }
 
 #[test]
-fn what_an_older_broker_would_refuse_or_misread_waits_for_the_level() {
+fn configs_of_kafka_and_chosen_brokers_are_accepted() {
     let added = Request::AddPartitions {
         name: "a".to_owned(),
         topic_id: Some(topic_id(1)),
@@ -48,10 +48,6 @@ fn what_an_older_broker_would_refuse_or_misread_waits_for_the_level() {
         Request::Placed { request: Box::new(added), placement: vec![brokers(&[5, 4, 3, 2])] },
     ];
     let mut operator = at_first_level();
-    for request in requests.clone() {
-        assert!(operator.ask(request.clone()).unwrap_err().contains("needs level 2"), "{request:?}");
-    }
-    operator.ask(set("max.message.bytes", "1024")).unwrap();
     raise(&mut operator);
     for request in requests {
         operator.ask(request).unwrap();

@@ -144,9 +144,7 @@ fn what_a_user_has_proposed_counts_before_it_is_applied() {
 }
 
 #[test]
-fn a_charge_waits_for_the_third_level_and_is_one_more_field_of_its_command() {
-    let refusal = at_level(Level::SECOND).ask(by("eve", new_topic(2, 1))).unwrap_err();
-    assert!(refusal.contains("needs level 3"), "{refusal}");
+fn a_charge_is_one_more_field_of_its_command() {
     let plain = create(2, "b", &[&[1]]);
     let charged = Command::Charged { user: "eve".to_owned(), command: Box::new(plain.clone()) };
     assert_eq!(charged.encode(), [&plain.encode()[..], &b"\xfa\x01\x03eve"[..]].concat());

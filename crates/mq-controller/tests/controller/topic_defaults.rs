@@ -58,14 +58,13 @@ fn a_default_holds_for_each_topic_that_does_not_set_the_config() {
 
 #[test]
 fn a_default_that_could_not_be_honoured_is_refused() {
-    for (level, broker, name, value, why) in [
-        (Level::SEVENTH, None, "log.retention.ms", "-1", "level 8"),
-        (Level::EIGHTH, Some(1), "log.retention.ms", "-1", "the same on all brokers"),
-        (Level::EIGHTH, None, "log.retention.ms", "soon", "not an integer"),
-        (Level::EIGHTH, None, "message.max.bytes", "1000000000", "limits.request_bytes_max"),
-        (Level::EIGHTH, None, "remote.storage.enable", "true", "has no default"),
+    for (broker, name, value, why) in [
+        (Some(1), "log.retention.ms", "-1", "the same on all brokers"),
+        (None, "log.retention.ms", "soon", "not an integer"),
+        (None, "message.max.bytes", "1000000000", "limits.request_bytes_max"),
+        (None, "remote.storage.enable", "true", "has no default"),
     ] {
-        let mut operator = at_level(level);
+        let mut operator = at_level(Level::EIGHTH);
         let refusal = operator.ask(set_on(broker, &[(name, value)])).unwrap_err();
         assert!(refusal.contains(why), "{name}: {refusal}");
         assert_eq!(config_of_a(&operator), TopicConfig::default());

@@ -23,9 +23,9 @@ pub enum Control {
     },
     /// Changes of the partition's queues.
     Queues(QueueCommands),
-    /// A change of the partition's object list. From level 7 on.
+    /// A change of the partition's object list.
     Objects(ListChange),
-    /// The producer table forgets all producers and markers that it has not seen since an offset. From level 15 on.
+    /// The producer table forgets all producers and markers that it has not seen since an offset.
     ForgetProducers {
         /// Records below this offset are older than any batch that a producer may still retry.
         offset: Offset,

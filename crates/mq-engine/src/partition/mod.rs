@@ -22,7 +22,7 @@ mod topic_state;
 pub(crate) use archive::Compacting;
 pub use control::{Control, ControlError};
 pub(crate) use packed::PackedPartition;
-pub use producers::{ProducerTable, RESUMING_PRODUCERS};
+pub use producers::ProducerTable;
 pub(crate) use producers::{REMEMBERED_MS_MIN, RESERVED_PRODUCERS_BYTES};
 pub(crate) use topic_state::TopicState;
 

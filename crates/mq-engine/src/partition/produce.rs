@@ -13,22 +13,13 @@ use crate::turn::{STOPPING_RETRY_MS, Turn};
 use mq_model::api::{
     self, Acks, Durability, Error, NO_LEADER_RETRY_MS, Produced, Reply, RequestId, SizeLimit,
 };
+use mq_model::archive;
 use mq_model::config::TopicConfig;
 use mq_model::pressure::StateKind;
 use mq_model::queues::HIDDEN_COPIES;
-use mq_model::{Feature, archive};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Batch, Body, Index, Level};
+use mq_types::{Batch, Body, Index};
 use std::collections::VecDeque;
-
-/// See [`mq_types::batch::ValidatedBatch::exceeds_first_level`].
-const LARGE_HEADERS_AND_WINDOWS: Feature = Feature {
-    name: "a record with more than 1,024 headers or 256 KiB of them, or a batch with zstd above level 19,",
-    level: Level::SECOND,
-};
-
-/// See [`mq_types::batch::validate_with_gaps`]. An older leader would refuse such a batch as corrupt.
-const GAPS: Feature = Feature { name: "a batch with gaps between its offsets", level: Level::FOURTEENTH };
 
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
 const OVERLOADED_RETRY_MS: u32 = 20;
@@ -173,7 +164,7 @@ impl Partition {
         if !status.serving && !builder.has_majority_with_room() {
             return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
         }
-        let may_be_fenced = turn.image.catalog.is_open() && turn.image.has(archive::STANDBY);
+        let may_be_fenced = turn.image.catalog.is_open();
         if !status.serving
             && (batch.producer().is_some() || may_be_fenced)
             && !mq_types::planted!("sequence_checked_before_serving")
@@ -188,12 +179,8 @@ impl Partition {
             return Ok(Verdict::Duplicate(original));
         }
         self.archive.check_not_handed_over(turn)?;
-        if produce.batch.exceeds_first_level() {
-            turn.image.require(LARGE_HEADERS_AND_WINDOWS)?;
-        }
-        check_gaps(produce, turn)?;
-        let is_waived =
-            produce.batch.provenance().waives_default_size_limit && turn.image.has(TopicConfig::SIZE_WAIVERS);
+        check_gaps(produce)?;
+        let is_waived = produce.batch.provenance().waives_default_size_limit;
         let max_bytes = config.waiving_default_size_limit(is_waived).max_message_bytes;
         if size_bytes as u64 > max_bytes {
             return Err(Error::BatchTooLarge {
@@ -412,7 +399,7 @@ fn check_in_flight(in_flight_bytes: usize, size_bytes: usize, turn: &Turn) -> Re
 }
 
 /// Only the copy of a log has a use for gaps, and it is written by conditional appends.
-fn check_gaps(produce: &api::Produce, turn: &Turn) -> Result<(), Error> {
+fn check_gaps(produce: &api::Produce) -> Result<(), Error> {
     let batch = produce.batch.batch();
     if !batch.has_gaps() {
         return Ok(());
@@ -422,7 +409,7 @@ fn check_gaps(produce: &api::Produce, turn: &Turn) -> Result<(), Error> {
             format!("recordCount is {}, but the batch takes {} offsets", batch.record_count(), batch.span());
         return Err(Error::CorruptBatch { problem });
     }
-    turn.image.require(GAPS)
+    Ok(())
 }
 
 fn check_condition(produce: &api::Produce, builder: &EntryBuilder) -> Result<(), Error> {

@@ -17,17 +17,12 @@ use crate::Event;
 use crate::replica::ReplicaStatus;
 use crate::turn::Turn;
 use mq_controller::Command;
-use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::image::Assignment;
 use mq_types::batch::{Offer, ValidatedBatch};
 use mq_types::persist::{RecoveredReplica, TrimPoint};
-use mq_types::{EntryKind, EntryMeta, Level, Offset, QuorumId, Term};
+use mq_types::{EntryKind, EntryMeta, Offset, QuorumId, Term};
 use sequences::{Resume, SequencesInFlight};
-
-/// A leader of level 1 takes all records before a producer's last one for stored, also those that it has resumed after.
-pub const RESUMING_PRODUCERS: Feature =
-    Feature { name: "resuming a producer whose state has expired", level: Level::SECOND };
 
 /// How many entries recovery must have to read before a snapshot is worth its syncs, and how many for each producer.
 const BACKLOG_ENTRIES_MIN: usize = 128;

@@ -6,7 +6,6 @@ use super::status::ReplicaStatus;
 use crate::LogEnd;
 use crate::event::Event;
 use crate::machine::Machine;
-use crate::pulses::Pulses;
 use crate::segments::Segments;
 use crate::turn::Turn;
 use crate::writes::Writes;
@@ -109,14 +108,11 @@ impl Core {
     }
 
     /// Tells Raft that this broker is probably down. If it has led, the other voters campaign in the order of their ranks.
-    pub(super) fn member_down(&mut self, broker: BrokerId, pulses: &Pulses) {
+    pub(super) fn member_down(&mut self, broker: BrokerId) {
         let Some(member) = &mut self.member else { return };
         let (down, mut up): (Vec<_>, Vec<_>) =
             member.voters().into_iter().partition(|id| id.broker() == broker);
-        up.sort_by_key(|id| match pulses.rotates_ranks {
-            true => self.desired.rank(self.quorum, *id),
-            false => self.desired.position(*id),
-        });
+        up.sort_by_key(|id| self.desired.rank(self.quorum, *id));
         let rank = up.iter().take_while(|id| **id != self.replica).count();
         for peer in down {
             member.peer_down(peer, rank);

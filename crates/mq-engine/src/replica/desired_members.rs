@@ -54,7 +54,7 @@ impl DesiredMembers {
     }
 
     /// How many replicas the assignment lists before this one.
-    pub(super) fn position(&self, replica: ReplicaId) -> usize {
+    fn position(&self, replica: ReplicaId) -> usize {
         self.assignment.replicas.iter().take_while(|info| info.replica != replica).count()
     }
 

@@ -2,7 +2,7 @@
 //! log replaced by an install snapshot. The doc of `replica.rs` has a diagram of them.
 
 use super::core::Lifecycle;
-use super::healing::{HEALING, Healing};
+use super::healing::Healing;
 use super::refill::Refill;
 use super::{Replica, is_sole_voter};
 use crate::segments::Segments;
@@ -164,7 +164,7 @@ impl Replica {
     pub(crate) fn healed_command(&self, image: &Image) -> Option<Command> {
         let known = self.core.desired.assignment.get(self.core.replica)?.health;
         let is_due = known == ReportedHealth::Damaged && self.shown_health() == ReplicaHealth::Sound;
-        (is_due && image.has(HEALING))
+        (is_due && image.is_known())
             .then_some(Command::ReplicaHealed { quorum: self.core.quorum, replica: self.core.replica })
     }
 }

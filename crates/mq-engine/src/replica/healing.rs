@@ -20,17 +20,13 @@ mod serving;
 pub(super) use context::{HealingTurn, Order};
 
 use crate::Effect;
-use mq_model::Feature;
 use mq_types::healing::Place;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Level, ReplicaId, SegmentNumber};
+use mq_types::{ReplicaId, SegmentNumber};
 use pause::Pause;
 use segments::{DamagedSegment, Task};
 use serving::ServedReads;
 use std::collections::BTreeMap;
-
-/// Brokers of earlier levels know neither the messages that fetch entries, nor [`Command::ReplicaHealed`].
-pub(super) const HEALING: Feature = Feature { name: "healing from other replicas", level: Level::THIRD };
 
 /// The longest pause before work on the disk is tried again, in ms. Each try may read a whole segment or log.
 const DISK_RETRY_MS_MAX: u64 = 300_000;

@@ -13,7 +13,7 @@ use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
 use crate::event::Event;
 use crate::partition::{Compacting, Partition};
 use crate::peer::{EntryReply, StateMessage};
-use crate::pulses::{Pulses, SLEEP};
+use crate::pulses::Pulses;
 use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::wake_queue::WakeRank;
@@ -56,7 +56,7 @@ impl Replica {
             return;
         }
         self.store_commit(turn);
-        if !self.core.quorum.is_partition() || !turn.image.has(SLEEP) {
+        if !self.core.quorum.is_partition() || !turn.image.has_served_level() {
             return;
         }
 
@@ -148,7 +148,7 @@ impl Replica {
                 self.core.campaign_if_preferred();
             }
             Some(Woken::Resume(gone)) => {
-                gone.into_iter().for_each(|broker| self.core.member_down(broker, pulses));
+                gone.into_iter().for_each(|broker| self.core.member_down(broker));
             }
             None => {}
         }
@@ -235,7 +235,6 @@ impl Replica {
     /// its state, and after entries were applied.
     pub(super) fn refill_state(&mut self, turn: &mut Turn) {
         self.refill.check_state(&self.core);
-        self.refill.check_level(&self.core, &turn.image);
         if !self.refill.is_searching() {
             return;
         }
@@ -384,14 +383,14 @@ impl Replica {
 /// Leadership and members.
 impl Replica {
     /// This broker is probably down.
-    pub(crate) fn peer_down(&mut self, broker: BrokerId, pulses: &Pulses) {
+    pub(crate) fn peer_down(&mut self, broker: BrokerId) {
         self.core
             .machine
             .partition_mut()
             .into_iter()
             .for_each(|partition| partition.queues.peer_down(broker));
         if self.is_awake() {
-            self.core.member_down(broker, pulses);
+            self.core.member_down(broker);
         }
     }
 

@@ -26,16 +26,14 @@ use crate::{
     Completeness, Effect, EntryRefusal, EntryReply, EntryRequest, Event, LogReadId, PeerMessage, Recipient,
     StateContent, StateMessage, StateOffer,
 };
-use mq_model::Feature;
 use mq_model::image::{Image, ReportedHealth};
 use mq_raft::Member;
 use mq_types::persist::{RecoveredReplica, Snapshot};
-use mq_types::{Body, Entry, EntryMeta, Index, Level, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{Body, Entry, EntryMeta, Index, Offset, QuorumId, ReplicaId, Term};
 use rebuild::{Rebuild, Source};
 use recent::RecentEntries;
 use std::collections::BTreeSet;
 
-const REFILL: Feature = Feature { name: "refilling a replica's state", level: Level::THIRD };
 /// The id of the log reads of a rebuild.
 pub(super) const REBUILD_READ: LogReadId = LogReadId(u64::MAX);
 /// How long a member has to answer before the next one is asked, in ms.
@@ -50,8 +48,6 @@ const WRITTEN_OFF_WAIT_MS: u64 = 10_000;
 pub(super) enum Refill {
     NotNeeded,
     Searching(Box<Search>),
-    /// The cluster's level does not allow asking.
-    AwaitingLevel,
     /// No member has a complete state.
     GivenUp,
 }
@@ -182,16 +178,12 @@ impl Refill {
         let have_all_refused = search.offer.is_none()
             && search.rebuild.is_none()
             && others.iter().all(|id| search.refused.contains(id));
-        let level = known_level(core.quorum, turn);
         if others.is_empty() || have_all_refused {
             *self = Refill::GivenUp;
             return SearchStep::GivenUp;
         }
-        if level.is_some_and(|level| level < REFILL.level) {
-            *self = Refill::AwaitingLevel;
-            return SearchStep::GivenUp;
-        }
-        if level.is_none() {
+        // The controller cannot wait for its own metadata.
+        if !turn.image.is_known() && core.quorum != QuorumId::CONTROLLER {
             return SearchStep::Wait;
         }
         self.continue_rebuild(core, &others, turn);
@@ -231,9 +223,7 @@ impl Refill {
             (Refill::Searching(search), true) if search.is_withheld => {
                 Completeness::Withheld { awaited: search.awaited.map(ReplicaId::broker) }
             }
-            (Refill::Searching(_) | Refill::AwaitingLevel | Refill::GivenUp, true) => {
-                Completeness::Incomplete
-            }
+            (Refill::Searching(_) | Refill::GivenUp, true) => Completeness::Incomplete,
         }
     }
 
@@ -249,17 +239,6 @@ impl Refill {
     /// Begins the search if the state of a partition has turned out to be incomplete.
     pub(super) fn check_state(&mut self, core: &Core) {
         self.search_if_incomplete(core, || None);
-    }
-
-    /// Resumes a partition's search once the level allows it. The state has been in use, so it is not withheld again.
-    pub(super) fn check_level(&mut self, core: &Core, image: &Image) {
-        if matches!(self, Refill::AwaitingLevel) && core.quorum.is_partition() && image.has(REFILL) {
-            *self = Refill::NotNeeded;
-            self.check_state(core);
-            if let Refill::Searching(search) = self {
-                search.is_withheld = false;
-            }
-        }
     }
 
     fn search_if_incomplete(&mut self, core: &Core, rebuild: impl FnOnce() -> Option<Rebuild>) {
@@ -396,14 +375,6 @@ impl Refill {
             log_start: core.machine.log_start(),
             data: core.machine.encode_state(core.applied)?,
         }))
-    }
-}
-
-/// The cluster's level; `None`: the metadata is still to come. The controller cannot wait for its own metadata.
-fn known_level(quorum: QuorumId, turn: &Turn) -> Option<Level> {
-    match turn.image.is_known() {
-        true => Some(turn.image.level),
-        false => (quorum == QuorumId::CONTROLLER).then_some(turn.options.new_cluster_level),
     }
 }
 

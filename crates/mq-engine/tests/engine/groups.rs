@@ -24,7 +24,7 @@ use mq_model::groups::{
     Commit, Describe, FetchOffsets, GroupDescription, Heartbeat, HeartbeatReply, HeldPartition, Joined,
     Leave, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
 };
-use mq_types::{ErrorReason, Level, Levels, PartitionId, QuorumId, TopicId};
+use mq_types::{ErrorReason, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
 const QUORUM: QuorumId = QuorumId(1);
@@ -45,15 +45,10 @@ impl Groups {
     }
 
     fn start(brokers: usize, groups: Options) -> Groups {
-        Groups::start_at(Levels::SUPPORTED.newest, brokers, groups)
-    }
-
-    fn start_at(level: Level, brokers: usize, groups: Options) -> Groups {
         let mut cluster = Cluster::of(0);
         for at in 0..brokers {
             let mut options = broker_options(at);
             (options.groups, options.controller.coordinators_count) = (groups, 1);
-            options.new_cluster_level = level;
             cluster.disks.push(mq_log::MemDisk::new());
             cluster.brokers.push(match brokers {
                 1 => Broker::start(options, vec![Disk::default()]),

@@ -13,7 +13,7 @@ use mq_model::image::ReportedHealth;
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, validate};
 use mq_types::healing::Place;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Body, Compression, Entry, Index, Level, Offset, QuorumId, SegmentNumber};
+use mq_types::{Body, Compression, Entry, Index, Offset, QuorumId, SegmentNumber};
 use std::path::{Path, PathBuf};
 
 /// Three brokers, and a quorum with a replica on each.
@@ -28,8 +28,8 @@ fn value(offset: u64) -> Vec<u8> {
 
 impl Scene {
     /// A partition with ten batches of one record. All records have the same key.
-    fn with(level: Level, configs: &[(&str, &str)]) -> Scene {
-        let mut cluster = Cluster::at_level(3, level);
+    fn with(configs: &[(&str, &str)]) -> Scene {
+        let mut cluster = Cluster::of(3);
         cluster.run_passes();
         let mut request = new_topic(3);
         if let controller::Request::CreateTopic { configs: set, .. } = &mut request {
@@ -43,7 +43,7 @@ impl Scene {
     }
 
     fn new() -> Scene {
-        Scene::with(Level::THIRD, &[])
+        Scene::with(&[])
     }
 
     fn produce(&mut self, offsets: std::ops::Range<u64>) {
@@ -271,7 +271,7 @@ fn new_replicas_get_past_a_corrupt_entry_below_the_log_start_of_the_only_old_one
 
 #[test]
 fn a_source_that_is_less_compacted_catches_up_first() {
-    let mut scene = Scene::with(Level::THIRD, &[("cleanup.policy", "compact")]);
+    let mut scene = Scene::with(&[("cleanup.policy", "compact")]);
     // A broker that does not believe its clock seals no segment by age, and so has none to compact.
     (1..3).for_each(|at| scene.report(at, Input::ClockSkew { is_skewed: true }));
     scene.cluster.pass(14_000);
@@ -285,19 +285,6 @@ fn a_source_that_is_less_compacted_catches_up_first() {
     scene.scrub_and_pass(4_000);
     scene.assert_whole();
     assert_eq!((scene.batches(0).len(), scene.work(0).1), (1, 9));
-}
-
-#[test]
-fn no_entry_is_asked_for_before_level_3() {
-    let mut scene = Scene::with(Level::SECOND, &[]);
-    scene.flip(1, 4);
-    scene.scrub_and_pass(3_000);
-    assert_eq!((scene.health(1), scene.work(1)), (ReplicaHealth::Damaged, (1, 0)));
-    assert_eq!(scene.count_events(1, |event| matches!(event, Event::NoGoodCopy { .. })), 0);
-    let raise = controller::Request::RaiseLevel { level: None, validate_only: false };
-    scene.cluster.control(&raise).expect("all brokers support it");
-    scene.cluster.pass(8_000);
-    scene.assert_whole();
 }
 
 #[test]

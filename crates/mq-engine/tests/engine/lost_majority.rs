@@ -8,7 +8,7 @@ use mq_log::{MemDisk, repair};
 use mq_model::api::{Acks, Outcome};
 use mq_model::controller::{RecoverPartition, Request};
 use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
-use mq_types::{Index, Level, Offset, QuorumId, Term};
+use mq_types::{Index, Offset, QuorumId, Term};
 use std::path::Path;
 
 /// The positions of brokers 4 and 5.
@@ -247,8 +247,8 @@ fn lose_replica(disk: &MemDisk, quorum: QuorumId, records: u64) {
 }
 
 /// Three brokers that had five records. All replicas are lost, and have 2, 4 and 3 of them.
-fn with_all_lost(level: Level) -> (Cluster, QuorumId) {
-    let mut cluster = Cluster::at_level(3, level);
+fn with_all_lost() -> (Cluster, QuorumId) {
+    let mut cluster = Cluster::of(3);
     let quorum = cluster.create_topic(3);
     cluster.pass(3_000);
     for _ in 0..5 {
@@ -270,7 +270,7 @@ fn repair_log(disk: &MemDisk) {
 
 #[test]
 fn a_partition_whose_replicas_are_all_lost_goes_on_from_the_longest_after_a_repair() {
-    let (mut cluster, quorum) = with_all_lost(Level::FOURTEENTH);
+    let (mut cluster, quorum) = with_all_lost();
     let left = survivors(&cluster, quorum).unwrap();
     assert_eq!((left.next_offset, left.needs_repair), (Offset(4), true));
     request(&mut cluster, left.request).unwrap();
@@ -292,17 +292,15 @@ fn a_partition_whose_replicas_are_all_lost_goes_on_from_the_longest_after_a_repa
 }
 
 #[test]
-fn lost_replicas_are_given_up_on_request_and_none_is_chosen_below_level_14() {
-    for level in [Level::THIRTEENTH, Level::FOURTEENTH] {
-        let (mut cluster, quorum) = with_all_lost(level);
-        let mut left = survivors(&cluster, quorum).unwrap();
-        assert_eq!(left.request.survivor.is_some(), level == Level::FOURTEENTH);
+fn lost_replicas_are_given_up_on_request() {
+    let (mut cluster, quorum) = with_all_lost();
+    let mut left = survivors(&cluster, quorum).unwrap();
+    assert!(left.request.survivor.is_some());
 
-        left.give_up_if_all_lost();
-        assert!(left.abandons_records());
-        request(&mut cluster, left.request).unwrap();
-        assert_whole(&mut cluster, quorum, 3, 0);
-    }
+    left.give_up_if_all_lost();
+    assert!(left.abandons_records());
+    request(&mut cluster, left.request).unwrap();
+    assert_whole(&mut cluster, quorum, 3, 0);
 }
 
 #[test]

@@ -29,5 +29,6 @@ mod queues;
 mod real_log;
 mod refill;
 mod retention;
+mod self_raise;
 mod shell;
 mod stale_metadata;

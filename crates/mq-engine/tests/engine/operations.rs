@@ -105,7 +105,7 @@ fn a_dead_broker_loses_its_vote_in_quorum_0_and_can_be_removed() {
 
 #[test]
 fn after_a_partition_is_added_each_broker_leads_one() {
-    let mut cluster = Cluster::at_level(4, Level::THIRTEENTH);
+    let mut cluster = Cluster::of(4);
     cluster.pass(6_000);
     // The new partition belongs on brokers 1 and 3, which both lead already.
     let placement = [[1, 2], [3, 4], [2, 4]].map(|ids| ids.map(BrokerId).into()).into();

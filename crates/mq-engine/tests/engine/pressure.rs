@@ -1,14 +1,14 @@
 //! Memory pressure on any broker of a partition: what its leader refuses, and which producers it forgets.
 
 use crate::brokers::{Cluster, new_topic};
-use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
+use crate::producers::{QUORUM, delete_all, record, send, with_first_record};
 use crate::shell::{Broker, batch};
 use mq_engine::Input;
 use mq_model::api::{Acks, Error, Outcome, Produce, Request};
 use mq_model::groups::{Marker, Producer};
 use mq_model::pressure::{Pressure, StateKind};
 use mq_types::batch::{ProducerIdentity, Provenance, TransactionPart, ValidateOptions, validate_in};
-use mq_types::{BrokerId, Level, Offset};
+use mq_types::{BrokerId, Offset};
 
 const MINUTE_MS: u64 = 60_000;
 const PRODUCERS_FULL: Pressure = Pressure::full(StateKind::Producers).with(Pressure::MANY_PRODUCERS);
@@ -196,18 +196,6 @@ fn a_busy_partition_forgets_its_idle_producers_at_once_and_for_good() {
         assert_eq!(table(&cluster).as_ref(), Some(&before));
         delete_all(&mut cluster);
     }
-}
-
-#[test]
-fn no_producer_is_forgotten_or_refused_below_level_15() {
-    let mut cluster = Cluster::at_level(1, Level::FOURTEENTH);
-    cluster.create_topic(1);
-    allocate(&mut cluster);
-    (0..20).for_each(|id| assert!(send(&mut cluster, id, 0).is_ok()));
-    press(&mut cluster, 0, PRODUCERS_FULL);
-    cluster.pass(17 * MINUTE_MS);
-    assert_eq!(send(&mut cluster, 0, 0), Ok((0, true)));
-    assert_eq!(send(&mut cluster, 20, 0), Ok((20, false)));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use mq_engine::{Input, PeerMessage};
 use mq_model::api::{Acks, Durability, Error, Produce, Reply, Request, RequestId};
 use mq_model::controller;
 use mq_types::batch::{ValidateOptions, validate_with_gaps};
-use mq_types::{Batch, Body, ErrorReason, Level, Offset, QuorumId, TopicId};
+use mq_types::{Batch, Body, ErrorReason, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
 fn with_partition(configs: &[(&str, &str)]) -> (Broker, QuorumId) {
@@ -260,16 +260,14 @@ fn batches_that_another_leader_has_overwritten_take_no_room_in_the_next_term() {
 }
 
 #[test]
-fn gaps_need_a_condition_and_level_14() {
+fn gaps_need_a_condition() {
     let limits = ValidateOptions { size_bytes_max: 100, decompressed_bytes_max: 100 };
-    for (new_cluster_level, expected_next_offset, expected) in [
-        (Level::THIRTEENTH, Some(Offset(0)), Err(ErrorReason::InvalidRequest)),
-        (Level::FOURTEENTH, None, Err(ErrorReason::CorruptBatch)),
-        (Level::FOURTEENTH, Some(Offset(1)), Err(ErrorReason::UnexpectedNextOffset)),
-        (Level::FOURTEENTH, Some(Offset(0)), Ok(Offset(500))),
+    for (expected_next_offset, expected) in [
+        (None, Err(ErrorReason::CorruptBatch)),
+        (Some(Offset(1)), Err(ErrorReason::UnexpectedNextOffset)),
+        (Some(Offset(0)), Ok(Offset(500))),
     ] {
-        let mut broker =
-            Broker::start(mq_engine::Options { new_cluster_level, ..options(1, 1) }, vec![Disk::default()]);
+        let mut broker = Broker::start(options(1, 1), vec![Disk::default()]);
         broker.settle();
         let quorum = broker.create_topic("a", 1, &[])[0];
         let batch = validate_with_gaps(None, &Batch::padding(Offset(0), 500), &limits).unwrap();

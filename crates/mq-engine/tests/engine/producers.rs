@@ -1,6 +1,6 @@
 //! Idempotent producers on a real log: a retry is appended once, whatever has happened since the first attempt.
 
-use crate::brokers::{Cluster, broker_options};
+use crate::brokers::Cluster;
 use crate::shell::{Broker, batch, produced};
 use mq_engine::{Event, Input};
 use mq_log::{Disk, DiskFile, MemDisk};
@@ -12,7 +12,7 @@ use mq_types::batch::{
 };
 use mq_types::message::MessageKind;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Compression, Level, Offset, QuorumId};
+use mq_types::{Compression, Offset, QuorumId};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -224,22 +224,15 @@ fn a_new_leader_lets_a_producer_resume_only_with_a_batch_that_has_come_again() {
 }
 
 #[test]
-fn many_headers_wait_for_the_second_level() {
-    for level in [Level::FIRST, Level::SECOND] {
-        let mut cluster = Cluster::of(0);
-        let options = mq_engine::Options { new_cluster_level: level, ..broker_options(0) };
-        cluster.brokers.push(Broker::start_on_log(options, MemDisk::new()));
-        cluster.brokers[0].leads_controller = false;
-        cluster.pass(5_000);
-        cluster.create_topic(1);
-        let mut builder = BatchBuilder::new();
-        builder.push(&NewRecord { headers: &[("", None); 1_025], ..NewRecord::default() }).unwrap();
-        let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
-        let batch = validate(&builder.finish(Compression::None), &limits).unwrap();
-        let outcome = placed(&call(&mut cluster, Request::Produce(Produce { batch, ..record(7, 0) })));
-        let expected = if level == Level::FIRST { Err(true) } else { Ok((0, false)) };
-        assert_eq!(outcome.map_err(|error| error.to_string().contains("needs level 2")), expected);
-    }
+fn a_record_may_have_many_headers() {
+    let mut cluster = Cluster::of(1);
+    cluster.create_topic(1);
+    let mut builder = BatchBuilder::new();
+    builder.push(&NewRecord { headers: &[("", None); 1_025], ..NewRecord::default() }).unwrap();
+    let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
+    let batch = validate(&builder.finish(Compression::None), &limits).unwrap();
+    let outcome = placed(&call(&mut cluster, Request::Produce(Produce { batch, ..record(7, 0) })));
+    assert_eq!(outcome, Ok((0, false)));
 }
 
 #[test]

@@ -34,12 +34,12 @@ use mq_model::queues::{
     Peek, Pull, Pulled, Reply, Role, Selection, Summary, TTL_HEADER, Token, Verdict,
 };
 use mq_queues::client::holder::Holder;
+use mq_types::QuorumId;
 use mq_types::batch::{
     BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, ValidatedBatch, validate,
     validate_in,
 };
 use mq_types::compression::Compression;
-use mq_types::{Level, Levels, QuorumId};
 
 const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
 const LIMITS: ValidateOptions = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
@@ -54,15 +54,11 @@ struct Queue {
 
 impl Queue {
     fn with(configs: &[(&str, &str)]) -> Queue {
-        Queue::at_level(Levels::SUPPORTED.newest, configs)
+        Queue::on_topic(&[], configs)
     }
 
-    fn at_level(new_cluster_level: Level, configs: &[(&str, &str)]) -> Queue {
-        Queue::on_topic(new_cluster_level, &[], configs)
-    }
-
-    fn on_topic(new_cluster_level: Level, of_topic: &[(&str, &str)], configs: &[(&str, &str)]) -> Queue {
-        let options = mq_engine::Options { new_cluster_level, ..shell::options(1, 1) };
+    fn on_topic(of_topic: &[(&str, &str)], configs: &[(&str, &str)]) -> Queue {
+        let options = shell::options(1, 1);
         let mut broker = Broker::start(options, vec![Disk::default()]);
         broker.settle();
         assert_eq!(broker.create_topic("a", 1, of_topic), [QUORUM]);

@@ -4,12 +4,11 @@ use crate::brokers::{Cluster, broker_options};
 use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
 use crate::shell::Broker;
 use mq_engine::{Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage};
-use mq_log::disk::Crash;
 use mq_log::{Disk, DiskFile, MemDisk};
 use mq_model::api::{Error, Request};
 use mq_model::controller;
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, TopicId};
 use std::path::{Path, PathBuf};
 
 const CONTROLLER: QuorumId = QuorumId::CONTROLLER;
@@ -373,41 +372,6 @@ fn controllers_are_lost_if_none_has_the_metadata() {
     cluster.pass(5_000);
     assert_eq!(health(&cluster, CONTROLLER), [ReplicaHealth::Lost(LostReason::BadSnapshot); 3]);
     assert!(cluster.brokers.iter().all(|broker| has_given_up(broker) && !broker.image.is_known()));
-}
-
-#[test]
-fn below_the_third_level_nobody_is_asked_and_a_controller_without_a_snapshot_is_replaced() {
-    let start = |cluster: &Cluster, at: usize, is_new: bool| {
-        let mut options = mq_engine::Options { new_cluster_level: Level::SECOND, ..broker_options(at) };
-        options.new_cluster_id = options.new_cluster_id.filter(|_| is_new);
-        options.seed += u64::from(is_new) * 100;
-        let mut broker = Broker::start_on_log(options, cluster.disks[at].clone());
-        broker.leads_controller = false;
-        broker
-    };
-    let mut cluster = Cluster::of(0);
-    cluster.disks = (0..3).map(|_| MemDisk::new()).collect();
-    cluster.brokers = (0..3).map(|at| start(&cluster, at, true)).collect();
-    cluster.pass(20_000);
-    assert_eq!(cluster.create_topic(3), QUORUM);
-    cluster.produce(QUORUM, 1);
-    delete_all(&mut cluster);
-    let before = (replica_ids(&cluster, CONTROLLER), replica_ids(&cluster, QUORUM));
-
-    cluster.disks[2] = cluster.disks[2].crash(Crash::Machine { seed: 7 });
-    [CONTROLLER, QUORUM].into_iter().for_each(|quorum| corrupt_snapshot(&cluster.disks[2], quorum));
-    let mut restarted = start(&cluster, 2, false);
-    assert!(restarted.shards[0].engine.lacks_state(CONTROLLER));
-    restarted.now = cluster.brokers[2].now;
-    cluster.brokers[2] = restarted;
-    cluster.pass(20_000);
-    assert_controller_works(&mut cluster);
-    assert!(replica_ids(&cluster, CONTROLLER)[2] > before.0[2]);
-    assert_eq!(replica_ids(&cluster, QUORUM), before.1);
-    assert!(!has_event(&cluster.brokers[2], |event| matches!(event, Event::StateIncomplete { .. })));
-    assert!(
-        cluster.brokers[2].events.contains(&Event::StateGivenUp { quorum: QUORUM, replica: before.1[2] })
-    );
 }
 
 #[test]

@@ -15,8 +15,8 @@ use idle_producers::IdleProducers;
 use mq_model::api::{Error, invalid};
 use mq_model::groups::facts::{Fact, KeyClock, KeyStored};
 use mq_model::groups::keys::{
-    Claim, ClaimOutcome, IDEMPOTENCY_KEYS, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall,
-    PACKED_KEYS, PlannedBatch, Settle, Settlement,
+    Claim, ClaimOutcome, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall, PlannedBatch, Settle,
+    Settlement,
 };
 use mq_model::groups::{Marker, Producer, TransactionPhase};
 use mq_model::shares::Warning;
@@ -61,7 +61,7 @@ impl KeyRules {
         draft: &mut Draft,
         KeyRequests { settles, claims }: KeyRequests,
     ) -> Result<KeyStatuses, Error> {
-        draft.image.require(PACKED_KEYS)?;
+        draft.check_image()?;
         for settle in settles {
             if let Some(call) = settled_call(draft, settle.key, settle.producer, settle.batches) {
                 self.complete(draft, settle.producer, call);
@@ -74,7 +74,7 @@ impl KeyRules {
 
     /// A reply that has neither a producer, a complete call nor an ending asks for a new producer id.
     pub(crate) fn claim(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
-        draft.image.require(IDEMPOTENCY_KEYS)?;
+        draft.check_image()?;
         let known = draft.state.keys.get(claim.key);
 
         if let Some(transaction) = info_of(draft, name) {
@@ -124,7 +124,7 @@ impl KeyRules {
             producer: Some(producer),
             ..KeyedCall::default()
         };
-        let will_be_packed = participants.is_none() && draft.image.has(PACKED_KEYS);
+        let will_be_packed = participants.is_none();
         self.pace.admit(draft, &call, will_be_packed)?;
         if let Some(participants) = participants {
             begin_for_call(draft, name, key, producer, participants)?;
@@ -190,7 +190,7 @@ impl KeyRules {
     fn complete(&mut self, draft: &mut Draft, producer: Producer, call: KeyedCall) {
         self.give_back(producer, &call);
         match call.plan.batches[..] {
-            [PlannedBatch { base_offset: Some(base_offset), .. }] if draft.image.has(PACKED_KEYS) => {
+            [PlannedBatch { base_offset: Some(base_offset), .. }] => {
                 draft.record("", Fact::KeyStored(KeyStored { key: call.key, base_offset }));
             }
             _ => record_call(draft, &KeyedCall { is_complete: true, ..call }),

@@ -12,7 +12,7 @@ use mq_model::api::Error;
 use mq_model::groups::Request;
 use mq_model::groups::facts::Fact;
 use mq_model::image::Topic;
-use mq_model::shares::{SHARES, Warning, is_near, room, room_at_ratio};
+use mq_model::shares::{Warning, is_near, room, room_at_ratio};
 use mq_types::QuorumId;
 
 /// How many bytes a holder may have for each that it leaves free, when it adds groups, members or offsets.
@@ -22,7 +22,7 @@ const ADVICE: &str = "delete groups that are no longer used (`mqctl group delete
 
 impl Draft {
     pub(crate) fn begin_charge(&mut self, user: String, request: &Request) {
-        if user.is_empty() || !self.image.has(SHARES) {
+        if user.is_empty() {
             return;
         }
         let new_name = request.group().filter(|name| self.state.charges.user_of(name) != user);

@@ -15,8 +15,8 @@ use crate::state::group::{Group, HOLDING_BYTES, member_bytes};
 use mq_model::api::Error;
 use mq_model::groups::facts::{Fact, Holding, Member, Moves};
 use mq_model::groups::{
-    GroupKind, MemberAction, PartitionLocks, PartitionOffset, Request, Roster, SELF_ASSIGNED_GROUPS,
-    SelfAssigned, Subscription, TopicPartition,
+    GroupKind, MemberAction, PartitionLocks, PartitionOffset, Request, Roster, SelfAssigned, Subscription,
+    TopicPartition,
 };
 use mq_types::planted;
 use std::collections::BTreeSet;
@@ -27,7 +27,6 @@ pub(crate) fn answer_self_assigned(
     mut request: SelfAssigned,
 ) -> Result<Roster, Error> {
     draft.check_image()?;
-    draft.image.require(SELF_ASSIGNED_GROUPS)?;
     let unknown = || Error::Unimplemented { what: "this request of a self-assigned group".to_owned() };
     let action = request.member_action.take().ok_or_else(unknown)?;
     let SelfAssigned { group: name, member: id, profile, .. } = &request;

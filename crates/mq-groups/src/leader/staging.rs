@@ -7,13 +7,11 @@ use super::draft::Draft;
 use super::membership::Membership;
 use super::offsets::{check_member_commit, check_partitions, record_offsets};
 use crate::state::transactions::staged_bytes;
-use mq_model::Feature;
 use mq_model::api::{Error, invalid};
 use mq_model::groups::facts::{Fact, Staged, StagedRank};
 use mq_model::groups::{
     Commit, Ending, Endings, Marker, PartitionOffset, Producer, Reply, StageOffsets, TopicPartition,
 };
-use mq_types::Level;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const ENDED_COUNT_MAX: usize = 4_096;
 /// How much a transaction may stage in one group. Its commit is one entry.
 const STAGED_BYTES_MAX: usize = 2 << 20;
-const RANKS: Feature =
-    Feature { name: "the order of offsets that several transactions stage", level: Level::SECOND };
 
 pub(crate) fn stage_offsets(
     draft: &mut Draft,
@@ -54,7 +50,7 @@ pub(crate) fn stage_offsets(
             format!("a transaction may stage {STAGED_BYTES_MAX} bytes in a group; commit it sooner");
         return Err(invalid("offsets", problem));
     }
-    if draft.image.has(RANKS) && !mq_types::planted!("last_commit_wins_over_later_offset") {
+    if !mq_types::planted!("last_commit_wins_over_later_offset") {
         staged.ranks = ranks_after(draft, &group, &staged);
     }
     draft.admit_bytes(staged_bytes(&staged, &group))?;

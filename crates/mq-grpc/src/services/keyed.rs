@@ -37,9 +37,9 @@ pub fn header_key(headers: &HeaderMap) -> Result<String, Error> {
     Ok(key.to_owned())
 }
 
-/// Whether a call has the header, valid or not, at a level that has keys.
-pub(super) fn has_key(call: &Call, header_key: &Result<String, Error>) -> bool {
-    !header_key.as_ref().is_ok_and(String::is_empty) && call.broker.keyed().are_available()
+/// Whether a call has the header, valid or not.
+pub(super) fn has_key(header_key: &Result<String, Error>) -> bool {
+    !header_key.as_ref().is_ok_and(String::is_empty)
 }
 
 /// Whether a request is stored only once without a key. Gateways add a key to every call, so it is no error on such a request.

@@ -45,7 +45,7 @@ pub(super) async fn produce_stream(
     header_key: Result<String, Error>,
     body: Option<SharedBody>,
 ) -> Answer<Responses<v1::ProduceStreamResponse>> {
-    let has_key = has_key(call, &header_key);
+    let has_key = has_key(&header_key);
     let run = |responses| {
         run(call.clone(), has_key, PacedRequests::new(decode_requests(requests, body)), responses)
     };

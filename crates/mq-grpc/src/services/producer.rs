@@ -51,7 +51,7 @@ async fn produce(
     time_left: Option<Duration>,
     header_key: Result<String, Error>,
 ) -> Answer<tonic::Response<v1::ProduceResponse>> {
-    if has_key(call, &header_key) && !prevents_duplicates(&request) {
+    if has_key(&header_key) && !prevents_duplicates(&request) {
         return Box::pin(produce_with_key(call, request, time_left, header_key?)).await;
     }
 

@@ -53,7 +53,7 @@ pub(super) fn access_to_list(call: &Call, operation: Operation) -> Result<Arc<Ac
     Ok(calls.all_to_monitor(operation).map_or_else(|| calls.all_to_describe(), Ok)?)
 }
 
-fn to_rule(call: &Call, creation: AclCreation) -> Result<Rule> {
+fn to_rule(creation: AclCreation) -> Result<Rule> {
     let acl = Acl {
         resource_type: creation.resource_type,
         resource_name: creation.resource_name,
@@ -63,8 +63,7 @@ fn to_rule(call: &Call, creation: AclCreation) -> Result<Rule> {
         operation: creation.operation,
         permission_type: creation.permission_type,
     };
-    kafka_acl::to_rule(&call.broker.image(), acl)
-        .map_err(|problem| Refusal::new(ErrorCode::INVALID_REQUEST, problem))
+    kafka_acl::to_rule(acl).map_err(|problem| Refusal::new(ErrorCode::INVALID_REQUEST, problem))
 }
 
 /// `operation` is that of the filter.
@@ -88,8 +87,8 @@ fn passes(filter: &Filter, operation: Option<Operation>, rule: &Rule) -> bool {
 }
 
 /// The rules that pass a filter, without those of the built-in roles.
-fn find(call: &Call, access: &Access, filter: &Filter) -> Vec<Rule> {
-    let operation = operation_of(&call.broker.image(), filter.operation, false);
+fn find(access: &Access, filter: &Filter) -> Vec<Rule> {
+    let operation = operation_of(filter.operation);
     access.rules.distinct().filter(|rule| passes(filter, operation, rule)).cloned().collect()
 }
 
@@ -105,7 +104,7 @@ pub(super) async fn describe_acls(call: &Call, request: describe::Request) -> Re
     };
     let access = call.broker.access().all_to_monitor(Operation::Describe).map_or_else(|| access(call), Ok)?;
     let mut resources = BTreeMap::<_, Vec<_>>::new();
-    for acl in find(call, &access, &filter).iter().map(to_acl) {
+    for acl in find(&access, &filter).iter().map(to_acl) {
         let Acl { principal, host, operation, permission_type, .. } = acl;
         let resource = (acl.resource_type, acl.resource_name, acl.resource_pattern_type);
         resources.entry(resource).or_default().push(AclDescription {
@@ -126,7 +125,7 @@ pub(super) async fn create_acls(call: &Call, request: create_acls::Request) -> c
     for acl in request.creations {
         let created = async {
             access(call)?;
-            let rules = vec![to_rule(call, acl)?];
+            let rules = vec![to_rule(acl)?];
             Ok(call.broker.access().change(Change::AddRules(Rules { rules }), false).await?)
         };
         let (error_code, error_message) = status_of(&created.await);
@@ -158,7 +157,7 @@ pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> d
 
 async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>> {
     let access = access(call)?;
-    let rules = find(call, &access, filter);
+    let rules = find(&access, filter);
     if !rules.is_empty() {
         call.broker.access().change(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;
     }

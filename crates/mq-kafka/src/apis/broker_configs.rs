@@ -11,7 +11,7 @@ use super::topics::change;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result};
 use mq_broker::Settings;
-use mq_broker::config::topic_defaults::{CHANGED_DEFAULTS, has_effect};
+use mq_broker::config::topic_defaults::has_effect;
 use mq_broker::config::{ConfigDef, TopicConfig};
 use mq_broker::controller::Request;
 use mq_broker::image::{BrokerConfigs, Image};
@@ -120,10 +120,6 @@ pub(super) async fn alter(
         changes.unset = were_set.filter(|key| !changes.set.contains_key(*key)).cloned().collect();
     }
     let of_all = take_defaults(image, &mut changes)?;
-    // What is left has no effect, so below its level it is not stored. A reassignment with a throttle works all the same.
-    if !image.has(BrokerConfigs::FEATURE) {
-        return Ok(());
-    }
     for changes in of_all.into_iter().chain([changes]) {
         change(call, Request::ConfigureBroker { change: changes, validate_only }).await?;
     }
@@ -136,9 +132,6 @@ fn take_defaults(image: &Image, changes: &mut BrokerConfigs) -> Result<Option<Br
     let is_set =
         |name: &str| image.broker_config(None, name).is_some_and(|value| is_effective_default(name, value));
     let matters = |name: &str, value: &str| is_effective_default(name, value) || is_set(name);
-    if changes.set.iter().any(|(name, value)| matters(name, value)) {
-        image.require(CHANGED_DEFAULTS).map_err(refused)?;
-    }
     if changes.broker.is_none() {
         return Ok(None);
     }

@@ -16,8 +16,7 @@ use mq_broker::auth::Meter;
 use mq_broker::config::TopicConfig;
 use mq_broker::image::Image;
 use mq_broker::{
-    BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, RESUMING_PRODUCERS, ResolvedPartition,
-    TopicPartition, WhenFull,
+    BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull,
 };
 use mq_kafka_wire::produce::{
     BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, Request, Response,
@@ -421,7 +420,7 @@ async fn retry_for_forgotten_producer(
     // By KIP-890 each transaction begins at sequence 0, so this one would lack its beginning.
     let lacks_beginning =
         options.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
-    if lacks_beginning || !options.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
+    if lacks_beginning {
         return Err(match is_out_of_order(&error) && !knows_producer {
             true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error),
             false => refusal_of(error),

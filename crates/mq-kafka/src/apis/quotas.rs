@@ -4,7 +4,7 @@
 use super::acls::access_to_list;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{Change, KAFKA_ACLS, Operation, Quota, SetQuota};
+use mq_broker::access::{Change, Operation, Quota, SetQuota};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_client_quotas::{self as alter, ResponseEntryData};
 use mq_kafka_wire::describe_client_quotas::{self as describe, ComponentData, ValueData};
@@ -91,7 +91,7 @@ async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool)
             value => value,
         };
     }
-    let may_be_unknown = name.is_some() && call.broker.image().has(KAFKA_ACLS);
+    let may_be_unknown = name.is_some();
     let set =
         SetQuota { user: name.unwrap_or_default(), quota: Some(quota).filter(|quota| *quota != fallback) };
     let change = if may_be_unknown { Change::SetPrincipalQuota(set) } else { Change::SetQuota(set) };

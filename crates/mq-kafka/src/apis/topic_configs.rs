@@ -64,22 +64,14 @@ fn describe_with(
 }
 
 /// The configs to store for those that a client asks for.
-///
-/// Below its level a harmless config is left out. Refused, it would keep the topic from being created, and MirrorMaker's
-/// producer would then have it created without any of its configs.
 pub(super) fn to_store<'name>(
-    image: &Image,
     asked: impl IntoIterator<Item = (&'name str, &'name str)>,
 ) -> Result<BTreeMap<String, String>> {
     let mut set = BTreeMap::new();
     for (name, value) in asked {
         let value = stored(TopicConfig::definition(name).map_err(invalid)?, value);
         TopicConfig::check(name, &value).map_err(invalid)?;
-        match TopicConfig::feature_of(name, Some(&value)).map_or(Ok(()), |feature| image.require(feature)) {
-            Ok(()) => drop(set.insert(name.to_owned(), value)),
-            Err(_) if TopicConfig::is_harmless(name, &value) => {}
-            Err(error) => return Err(invalid(error)),
-        }
+        set.insert(name.to_owned(), value);
     }
     check_compaction_lags(&set, &BTreeMap::new())?;
     Ok(set)
@@ -114,17 +106,15 @@ pub(super) async fn alter(
     let (mut values, mut unset) = (Vec::new(), Vec::new());
     for operation in operations {
         let key = operation.name.as_str();
-        let can_be_set = || {
-            TopicConfig::check_key(key).is_ok()
-                && TopicConfig::feature_of(key, None).is_none_or(|feature| image.has(feature))
-        };
         match value_after(operation, &present)? {
             Some(value) => values.push((key, value)),
-            None if kept.remove(key).is_some() || can_be_set() => unset.push(key.to_owned()),
+            None if kept.remove(key).is_some() || TopicConfig::check_key(key).is_ok() => {
+                unset.push(key.to_owned());
+            }
             None => {} // Kafka deletes any name
         }
     }
-    let set = to_store(image, values.iter().map(|(key, value)| (*key, value.as_str())))?;
+    let set = to_store(values.iter().map(|(key, value)| (*key, value.as_str())))?;
     if replaces_all {
         unset.extend(std::mem::take(&mut kept).into_keys().filter(|key| !set.contains_key(key)));
     }
@@ -137,6 +127,3 @@ pub(super) async fn alter(
 fn invalid(problem: impl std::fmt::Display) -> Refusal {
     Refusal::new(ErrorCode::INVALID_CONFIG, problem)
 }
-
-#[cfg(test)]
-mod tests;

@@ -88,7 +88,7 @@ async fn create(
     let name = &asked.name;
     check_name(name)?;
     // A client that repeats its request must hear that the topic exists, whatever else is wrong.
-    let (configs, placement) = match check_new_topic(image, asked) {
+    let (configs, placement) = match check_new_topic(asked) {
         Ok(checked) => checked,
         Err(refusal) => {
             call.broker.refuse_early(Operation::Create, ResourceType::Topic, name)?;
@@ -111,7 +111,7 @@ async fn create(
 }
 
 /// Returns the configs to store, and the brokers that the client has chosen.
-fn check_new_topic(image: &Image, asked: &CreatableTopic) -> Result<(BTreeMap<String, String>, Placement)> {
+fn check_new_topic(asked: &CreatableTopic) -> Result<(BTreeMap<String, String>, Placement)> {
     if INTERNAL_TOPICS.contains(&asked.name.as_str()) {
         let message = format!("{} is an internal topic of Kafka; mq keeps its content elsewhere", asked.name);
         return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
@@ -121,7 +121,7 @@ fn check_new_topic(image: &Image, asked: &CreatableTopic) -> Result<(BTreeMap<St
     }
     let values =
         asked.configs.iter().filter_map(|config| Some((config.name.as_str(), config.value.as_deref()?)));
-    let configs = topic_configs::to_store(image, values)?;
+    let configs = topic_configs::to_store(values)?;
     if !asked.assignments.is_empty() && (asked.num_partitions != -1 || asked.replication_factor != -1) {
         let message = "give either the brokers of each partition, or the numbers of partitions and replicas";
         return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));

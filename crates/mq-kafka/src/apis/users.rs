@@ -7,7 +7,7 @@
 use super::acls::access_to_list;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys, ROTATION};
+use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys};
 use mq_broker::auth::Hash;
 use mq_broker::kafka_acl::from_kafka;
 use mq_kafka_wire::ErrorCode;
@@ -83,9 +83,9 @@ async fn alter_user(call: &Call, name: &str, changes: alter::Request) -> Result<
             ..PasswordKeys::default()
         },
     };
-    keys.is_per_mechanism = call.broker.require_feature(ROTATION).is_ok();
+    keys.is_per_mechanism = true;
     // The controller merges the keys, so that of two concurrent requests for different mechanisms, neither is lost.
-    let keeps_other_mechanism = keys.is_per_mechanism && changes.deletions.is_empty();
+    let keeps_other_mechanism = changes.deletions.is_empty();
     for deletion in changes.deletions {
         let hash = hash_of(deletion.mechanism)?;
         *hash.keys_mut(&mut keys) = hash.unusable_keys();

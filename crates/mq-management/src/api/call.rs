@@ -3,7 +3,6 @@
 use super::failure::{Failure, Outcome};
 use super::messages::{Listener, Request};
 use crate::fields::Fields;
-use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::invalid;
 use mq_broker::auth::Audience;
 use mq_broker::{BrokerSession, offload};
@@ -35,7 +34,6 @@ impl<'a> Call<'a> {
         request: Request,
     ) -> Outcome<Call<'a>> {
         let known = Arc::new(Inspector::new(session));
-        known.image().require(MANAGEMENT)?;
         Ok(Call { session, listeners, request, known, exchanges: Exchanges::of(session)? })
     }
 

@@ -8,7 +8,7 @@ use super::queues;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::{QueueFigures, Resources};
 use mq_exchanges::{EXCHANGE_TYPES, RABBITMQ_VERSION};
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
@@ -141,11 +141,6 @@ async fn node_rows(call: &Call<'_>) -> Outcome<Vec<Json>> {
         });
         match resources.get(broker) {
             Some(resources) => joined(row, resources_json(resources)),
-            // Typed clients require these fields of a running node, which cannot be asked until the upgrade is complete.
-            None if image.level < Level::FOURTEENTH => joined(
-                row,
-                json!({"os_pid": "0", "uptime": 0, "processors": 0, "fd_total": 0, "mem_limit": 0, "disk_free_limit": 0}),
-            ),
             None => row,
         }
     });

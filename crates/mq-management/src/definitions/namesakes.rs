@@ -6,7 +6,6 @@
 use crate::users::{NewPassword, placeholder};
 use mq_broker::BrokerSession;
 use mq_broker::access::{ADMIN_ROLE, Access, PasswordKeys};
-use mq_broker::amqp::RABBITMQ_ACCESS;
 use std::collections::BTreeMap;
 use tokio::runtime::Handle;
 
@@ -39,7 +38,7 @@ pub(super) fn identify(
 
     // An interrupted import of a user without a password leaves exactly such an account.
     let is_blank = user.password.is_none()
-        && (user.is_from_rabbitmq || !session.image().has(RABBITMQ_ACCESS))
+        && user.is_from_rabbitmq
         && user.keys.is_empty()
         && user.roles.iter().all(|role| role == ADMIN_ROLE)
         && access.rules.by_subject().get(name).is_none_or(|rules| rules.is_empty());

@@ -10,7 +10,6 @@ use mq_broker::BrokerSession;
 use mq_broker::access::{
     ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, PasswordKeys, PutUser, SetPermission, SetTopicPermission,
 };
-use mq_broker::amqp::RABBITMQ_ACCESS;
 use mq_broker::api::Error;
 use mq_broker::auth::InvalidHash;
 use mq_state_files::Place;
@@ -36,8 +35,6 @@ pub(super) struct UsersPlan<'a> {
     unconfirmed: BTreeSet<String>,
     /// The users and virtual hosts with a topic permission that cannot be imported.
     restricted: BTreeSet<(String, String)>,
-    /// Whether the cluster's level has topic permissions.
-    topic_permissions_support: Result<(), Error>,
     new_users_count: usize,
     new_permissions_count: usize,
 }
@@ -55,7 +52,6 @@ impl<'a> UsersPlan<'a> {
             left_out: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             restricted: BTreeSet::new(),
-            topic_permissions_support: session.image().require(RABBITMQ_ACCESS),
             new_users_count: 0,
             new_permissions_count: 0,
         }
@@ -162,7 +158,7 @@ impl<'a> UsersPlan<'a> {
         let Some(access) = self.access_for(plan, place, user)? else { return Ok(()) };
 
         let allows_all = |pattern: &str| matches!(pattern, ".*" | "^.*" | "^.*$");
-        match self.topic_permissions_support.clone().and_then(|()| permission.validate(user)) {
+        match permission.validate(user) {
             Ok(()) => {
                 let stored =
                     access.users.get(user).and_then(|it| it.topic_permission(host, &permission.exchange));
@@ -273,8 +269,7 @@ impl<'a> UsersPlan<'a> {
     fn remark_on_shared_queues(&self, plan: &mut Plan, place: &Place, host: &str) {
         let image = self.session.image();
         let mut queues = image.topology.hosts.get(host).into_iter().flat_map(|it| it.queues.values());
-        if image.has(RABBITMQ_ACCESS)
-            && !self.session.authority().host_has_permissions(host)
+        if !self.session.authority().host_has_permissions(host)
             && queues.any(|queue| !queue.is_isolated && !queue.has_adopted_topic)
         {
             let remark = "is the first permission in its virtual host: the existing queues stay shared with mq's ACLs, \

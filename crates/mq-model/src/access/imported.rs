@@ -67,7 +67,7 @@ impl Access {
     }
 
     /// Stores the restrictions that `before` implied, and that this state would lose. Requires
-    /// [`RABBITMQ_ACCESS`](crate::amqp::RABBITMQ_ACCESS).
+    /// [`RABBITMQ_ACCESS`](crate::old_levels::RABBITMQ_ACCESS).
     ///
     /// A permission also restricts: its user needs one for every virtual host, and Kafka ACLs do not reach the queues of its
     /// host. Both restrictions must outlast the permission, or a revocation would widen access.

@@ -5,13 +5,7 @@
 //! credentials or roles, which a real user can replace, and which is removed with its last rule or quota.
 
 use super::{Access, Change, Origin, Rule, Rules, SetQuota, Subject, User};
-use crate::Feature;
-use mq_types::Level;
 use std::collections::BTreeSet;
-
-/// The origins of rules, placeholders, and patterns that are restricted to permitted topics.
-pub const KAFKA_ACLS: Feature =
-    Feature { name: "an ACL or a quota with Kafka's semantics", level: Level::FOURTEENTH };
 
 impl User {
     /// Whether the user exists only to hold rules or a quota.
@@ -21,15 +15,6 @@ impl User {
 }
 
 impl Change {
-    /// Whether the change waits for [`KAFKA_ACLS`].
-    pub(crate) fn needs_kafka_acls(&self) -> bool {
-        match self {
-            Change::AddRules(Rules { rules }) => rules.iter().any(|rule| rule.origin() != Origin::Unrecorded),
-            Change::SetPrincipalQuota(_) => true,
-            _ => false,
-        }
-    }
-
     /// The users that the change names, and that need a placeholder.
     pub(super) fn unknown_principals<'change>(&'change self, access: &Access) -> BTreeSet<&'change str> {
         let principal_of = |rule: &'change Rule| match rule.subject() {

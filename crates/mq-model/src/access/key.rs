@@ -2,14 +2,9 @@
 //! apart from its user's password, of which only hashes are stored.
 
 use super::{Access, AccessKey, CreateKey};
-use crate::Feature;
 use crate::api::{Error, invalid};
-use mq_types::Level;
 use std::fmt;
 use std::ops::RangeInclusive;
-
-/// Access keys.
-pub const ACCESS_KEYS: Feature = Feature { name: "an access key", level: Level::SIXTH };
 
 const USER_KEYS_MAX_COUNT: usize = 8;
 const ID_BYTES: RangeInclusive<usize> = 1..=128;

@@ -10,18 +10,13 @@ pub use crate::store::access::{
 };
 pub use first_credential::{CHOSEN_MODE, check_mode_is_chosen};
 pub use imported::ADMINISTRATOR_TAG;
-pub use kafka::KAFKA_ACLS;
-pub use key::ACCESS_KEYS;
-pub use rotation::ROTATION;
 pub use rule::{Subject, built_in_rules};
 pub use rule_list::RuleList;
-pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
+pub use validate::{check_role_name, check_user_name};
 pub use virtual_host::DEFAULT_HOST;
 
-use crate::Feature;
 use crate::store::access::Access as AccessWire;
 use imbl::OrdMap;
-use mq_types::Level;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -42,9 +37,6 @@ pub const ADMIN_ROLE: &str = "admin";
 /// The roles that every cluster has.
 pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer"];
 
-/// [`Access::applied_files`].
-pub const APPLIED_FILES: Feature =
-    Feature { name: "applying a state file at startup", level: Level::FIFTEENTH };
 /// The most users, and the most rules, in one part of the stored form.
 const WIRE_PART_MAX_COUNT: usize = 1_000;
 /// How many applied files are remembered.

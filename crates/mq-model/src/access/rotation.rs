@@ -1,15 +1,10 @@
 //! The parts of the model that let operators replace a credential while clients are running.
 
 use super::{Access, Change, PasswordKeys, ScramKeys};
-use crate::Feature;
-use mq_types::Level;
-
-/// The times of password changes, a password for each SCRAM mechanism, and the successors of acting users.
-pub const ROTATION: Feature =
-    Feature { name: "rotating credentials without an outage", level: Level::FIFTEENTH };
 
 impl Change {
-    /// Stores the time in `after` if this change has replaced a password of `before`. Requires [`ROTATION`].
+    /// Stores the time in `after` if this change has replaced a password of `before`. Requires
+    /// [`ROTATION`](crate::old_levels::ROTATION).
     pub fn note_password_change(&self, before: &Access, after: &mut Access, at_ms: i64) {
         let name = match self {
             Change::AlterUser(alter) if alter.password.is_some() => &alter.name,
@@ -19,17 +14,6 @@ impl Change {
         let had_password = before.users.get(name).is_some_and(|user| user.password.is_some());
         if had_password && let Some(user) = after.users.get_mut(name) {
             user.password_changed_at_ms = at_ms;
-        }
-    }
-
-    /// Whether the change waits for [`ROTATION`].
-    pub(super) fn needs_rotation(&self) -> bool {
-        let is_per_mechanism =
-            |keys: &Option<PasswordKeys>| keys.as_ref().is_some_and(|it| it.is_per_mechanism);
-        match self {
-            Change::CreateUser(create) => is_per_mechanism(&create.password),
-            Change::AlterUser(alter) => alter.keeps_other_mechanism || is_per_mechanism(&alter.password),
-            _ => false,
         }
     }
 }

@@ -62,16 +62,6 @@ impl Rule {
             (own, _) => own == All || own == asked,
         }
     }
-
-    /// Whether a broker of the first level would misread the rule, or ignore it.
-    pub(super) fn is_of_second_level(&self) -> bool {
-        use Operation::{AlterConfigs, ClusterAction, Create, DescribeConfigs, IdempotentWrite};
-        match self.operation() {
-            DescribeConfigs | IdempotentWrite | ClusterAction => true,
-            Create | AlterConfigs => self.resource.kind() != ResourceType::Topic,
-            _ => false,
-        }
-    }
 }
 
 impl ResourceType {

@@ -1,20 +1,12 @@
 //! What clients may ask for. The controller's leader checks this once, before it proposes a change.
 
 use super::rule::{EVERYBODY, ROLE_PREFIX};
-use super::virtual_host::HOST_RULES;
 use super::{
-    Access, Change, Mode, Operation, PutUser, ROTATION, Resource, ResourceType, Rule, Rules, SetPermission,
+    Access, Change, Mode, Operation, PutUser, Resource, ResourceType, Rule, Rules, SetPermission,
     SetTopicPermission,
 };
-use crate::Feature;
 use crate::api::Error;
-use crate::image::Image;
-use crate::pattern::{PCRE_PATTERNS, PartialPattern};
-use mq_types::Level;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
-
-/// The operations that only Kafka's ACLs need.
-pub const KAFKA_OPERATIONS: Feature = Feature { name: "a rule with this operation", level: Level::SECOND };
 
 /// Every broker keeps all users, roles and rules in memory. A change compiles all users, and the rules of its subjects.
 const USERS_MAX: usize = 10_000;
@@ -150,35 +142,6 @@ impl Access {
         let held_count: usize =
             self.users.values().map(|user| user.permissions.len() + user.topic_permissions.len()).sum();
         check_count("permissions", held_count + permissions_count, PERMISSIONS_MAX)
-    }
-}
-
-impl Change {
-    /// Checks that all brokers would understand the change.
-    pub fn check_level(&self, image: &Image) -> Result<(), Error> {
-        let names_host = |rule: &Rule| rule.resource.host_and_name().is_some();
-        match self {
-            Change::AddRules(Rules { rules }) if rules.iter().any(names_host) => image.require(HOST_RULES),
-            Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
-                image.require(KAFKA_OPERATIONS)
-            }
-            _ if self.patterns().iter().any(|it| PartialPattern::needs_translation(it)) => {
-                image.require(PCRE_PATTERNS)
-            }
-            _ if self.needs_rotation() => image.require(ROTATION),
-            _ => Ok(()),
-        }
-    }
-
-    /// The regular expressions that the change would store.
-    fn patterns(&self) -> Vec<String> {
-        match self {
-            Change::SetPermission(set) => {
-                set.permission.iter().flat_map(|it| [&it.configure, &it.write, &it.read]).cloned().collect()
-            }
-            Change::SetTopicPermission(set) if !set.remove => set.permission.patterns_for(&set.user).into(),
-            _ => Vec::new(),
-        }
     }
 }
 

@@ -3,15 +3,10 @@
 //! No topic has a slash in its name, so such a rule cannot be taken for one about another host.
 
 use super::{Resource, ResourceType};
-use crate::Feature;
 use crate::amqp::NAME_BYTES_MAX;
-use mq_types::Level;
 
 /// The virtual host that rules write as nothing. Its names are also those of the topics that belong to no other host.
 pub const DEFAULT_HOST: &str = "/";
-/// A broker of an older level would ignore such a rule, also one that denies.
-pub(super) const HOST_RULES: Feature =
-    Feature { name: "a rule that names a virtual host", level: Level::THIRD };
 
 impl Resource {
     /// The resource for a queue or an exchange.
@@ -71,8 +66,7 @@ fn unescape(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{Change, Operation, Rule, Rules};
-    use crate::image::Image;
+    use crate::access::Operation;
 
     #[test]
     fn a_host_and_a_name_are_read_as_they_were_written() {
@@ -95,16 +89,6 @@ mod tests {
         for name in ["team/a/jobs", "/prod/jobs", "*/jobs", "prod/", "prod/100%", "prod/%20", "prod/\n"] {
             let resource = Resource { name: name.to_owned(), ..Resource::default() };
             assert!(resource.validate(Operation::Read).is_err(), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_rule_with_a_host_waits_for_the_third_level() {
-        let rule = Rule { resource: Resource::in_host("prod", "pay"), deny: true, ..Rule::default() };
-        let (change, mut image) = (Change::AddRules(Rules { rules: vec![rule] }), Image::default());
-        for (level, is_accepted) in [(Level::SECOND, false), (Level::THIRD, true)] {
-            image.level = level;
-            assert_eq!(change.check_level(&image).is_ok(), is_accepted);
         }
     }
 }

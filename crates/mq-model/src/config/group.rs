@@ -5,9 +5,7 @@
 use super::definition::ValueType::{self, Choice, Number};
 use super::definition::{ConfigDef, VALUE_BYTES_MAX, configs, truncated};
 use super::{QueueConfig, iso_duration};
-use crate::Feature;
 use crate::api::{Error, invalid};
-use mq_types::Level;
 use std::collections::BTreeMap;
 
 const START: &str = "start";
@@ -15,8 +13,6 @@ const START: &str = "start";
 const BY_DURATION: &str = "by_duration:";
 /// The configs that are passed on to queues.
 const QUEUE_KEYS: [&str; 4] = ["attempts.max", "lock.ms", "locks.max", START];
-/// The configs that groups have without [`GroupConfig::FEATURE`].
-const ORIGINAL_KEYS: [&str; 3] = ["attempts.max", "lock.ms", START];
 
 const SESSION: ValueType =
     Number { default: GroupConfig::SESSION_TIMEOUT_MS as i64, smallest: 1_000, largest: 3_600_000 };
@@ -64,8 +60,6 @@ impl GroupConfig {
     pub const DEFINITIONS: &[&ConfigDef] = CONFIGS;
     /// Kafka's default, which clients count on: they wait 30 s for a broker that hangs, and keep reading meanwhile.
     pub const SESSION_TIMEOUT_MS: u32 = 45_000;
-    /// The configs for members, `locks.max` and a start by duration. An older broker would copy them to queues unchanged.
-    pub const FEATURE: Feature = Feature { name: "this group config", level: Level::FOURTEENTH };
 
     /// Parses a group's configs.
     pub fn of(configs: &BTreeMap<String, String>) -> GroupConfig {
@@ -84,12 +78,6 @@ impl GroupConfig {
     /// The names of all configs of groups.
     pub fn keys() -> impl Iterator<Item = &'static str> {
         QUEUE_KEYS.into_iter().chain(CONFIGS.iter().map(|definition| definition.name))
-    }
-
-    /// Whether setting and unsetting these configs needs [`GroupConfig::FEATURE`].
-    pub(crate) fn needs_feature(set: &BTreeMap<String, String>, unset: &[String]) -> bool {
-        duration_in(set).is_some()
-            || set.keys().chain(unset).any(|key| !ORIGINAL_KEYS.contains(&key.as_str()))
     }
 
     /// Checks the values of all configs that a group is to have.

@@ -3,7 +3,6 @@
 use super::definition::ValueType::{self, Choice, Number};
 use super::definition::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
 use crate::Feature;
-use crate::queues::feature_of_filter;
 use mq_types::{Backoff, Level};
 use std::collections::BTreeMap;
 
@@ -96,11 +95,6 @@ impl QueueConfig {
 
     /// The value of `key.order` with which the messages of AMQP have no order.
     pub const EXCEPT_AMQP: &str = "except-amqp";
-    /// [`QueueConfig::EXCEPT_AMQP`]. An older leader would keep no order at all.
-    pub const ORDER_EXCEPT_AMQP: Feature = Feature { name: "key.order=except-amqp", level: Level::EIGHTH };
-
-    /// The config `locks.max`, which an older leader would ignore.
-    const LOCK_LIMIT: Feature = Feature { name: "the config locks.max", level: Level::FOURTEENTH };
 
     /// The name of the config that decides whether the built-in retention spares a queue's records.
     pub const KEEP_UNSETTLED: &str = KEEP_UNSETTLED.name;
@@ -110,15 +104,7 @@ impl QueueConfig {
 
     /// What a cluster must have before a queue gets these configs, which are valid.
     pub fn features(configs: &BTreeMap<String, String>) -> impl Iterator<Item = Feature> {
-        let filter = configs.get(FILTER.name).and_then(|text| text.parse().ok());
-        let is_except_amqp = KEY_ORDER.choice(configs) == QueueConfig::EXCEPT_AMQP;
-        filter
-            .as_ref()
-            .map(feature_of_filter)
-            .into_iter()
-            .chain(is_except_amqp.then_some(Self::ORDER_EXCEPT_AMQP))
-            .chain(configs.contains_key(LOCKS_MAX.name).then_some(Self::LOCK_LIMIT))
-            .chain(configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE))
+        configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE).into_iter()
     }
 
     /// Checks configs that a client wants a queue to have.

@@ -6,10 +6,8 @@ use super::MIN_INSYNC_REPLICAS;
 use super::definition::ValueType::{Choice, Number, Ratio};
 use super::definition::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
 use super::kept::{KEPT, NEVER_TRUE};
-use crate::Feature;
 use crate::api::{Error, invalid};
-use crate::image::{SHARED_TOPICS, Topic};
-use mq_types::Level;
+use crate::image::Topic;
 use mq_types::compression::Compression;
 use std::collections::BTreeMap;
 
@@ -176,9 +174,6 @@ impl TopicConfig {
     pub const MAX_MESSAGE_BYTES: &'static str = MAX_MESSAGE_BYTES.name;
     /// The built-in `retention.ms`: seven days.
     pub const RETENTION_MS_DEFAULT: i64 = 604_800_000;
-    /// [`TopicConfig::waiving_default_size_limit`]. An older leader would refuse the batch.
-    pub const SIZE_WAIVERS: Feature =
-        Feature { name: "a record above the default max.message.bytes", level: Level::FOURTEENTH };
 
     /// Checks and parses configs that a client wants to set.
     ///
@@ -216,25 +211,6 @@ impl TopicConfig {
         match NEVER_TRUE.iter().find(|(key, _)| *key == name && value == "true") {
             Some((key, why)) => Err(ConfigError::Unsupported { key, why }),
             None => TopicConfig::definition(name)?.check(value),
-        }
-    }
-
-    /// What a cluster must have before this config is set to this value or, with `None`, is unset. An older broker would
-    /// refuse it as the controller's leader, and otherwise go by the default.
-    pub fn feature_of(name: &str, value: Option<&str>) -> Option<Feature> {
-        let feature = |name| Some(Feature { name, level: Level::SECOND });
-        let name = TopicConfig::definition(name).ok()?.name;
-        let is_below =
-            |bound: i64| value.and_then(|value| value.parse().ok()).is_some_and(|it: i64| it < bound);
-        match name {
-            "amqp.start" => Some(SHARED_TOPICS),
-            "cleanup.policy" if value == Some("none") => feature("a topic without a cleanup policy"),
-            "max.message.bytes" if is_below(1 << 10) => feature("a max.message.bytes below 1024"),
-            "retention.bytes" if is_below(UNLIMITED) => feature("a retention.bytes below -1"),
-            "message.timestamp.after.max.ms" | "message.timestamp.before.max.ms" => feature(name),
-            "remote.storage.enable" if value == Some("true") => Some(crate::archive::ARCHIVE),
-            _ if is_of_tiering(name) || KEPT.iter().any(|key| key.name == name) => feature(name),
-            _ => None,
         }
     }
 

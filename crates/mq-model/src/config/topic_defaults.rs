@@ -2,8 +2,6 @@
 //! those that exist, and are stored among the configs of all brokers, under Kafka's names.
 
 use super::TopicConfig;
-use crate::Feature;
-use mq_types::Level;
 use std::collections::BTreeMap;
 
 /// The configs of brokers that are the defaults of topics' configs: the name on topics, and that on brokers.
@@ -37,10 +35,6 @@ pub const TOPIC_DEFAULTS: &[(&str, &str)] = &[
     ("segment.ms", "log.roll.ms"),
     ("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
-
-/// A default that has an effect. An older broker would go by its own.
-pub const CHANGED_DEFAULTS: Feature =
-    Feature { name: "a default for the configs of topics", level: Level::EIGHTH };
 
 /// The name under which the default of a topic's config is stored: Kafka's, or else that on topics.
 pub fn name_of_default(on_topics: &str) -> &str {

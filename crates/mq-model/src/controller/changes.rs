@@ -1,19 +1,15 @@
 //! What follows from a change alone, without the image.
 
 use super::{AddCompanion, ArchiveAction, ArchiveChange, QueueAction, QueueChange};
-use crate::Feature;
 use crate::api::{Error, invalid};
 use crate::config::GroupConfig;
 use crate::image::Companion;
-use crate::image::{BrokerConfigs, DAMAGE, GroupConfigs, Image, Recovery, Topic};
+use crate::image::{BrokerConfigs, GroupConfigs, Image, Topic};
 use crate::wire::brokers_from_wire;
-use mq_types::{BrokerId, Level, TopicId};
+use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 
 impl BrokerConfigs {
-    /// Below this level, the image has no configs of brokers.
-    pub const FEATURE: Feature = Feature { name: "a config of a broker", level: Level::SECOND };
-
     /// Sets and unsets these configs.
     pub fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
         for key in &self.unset {
@@ -27,16 +23,13 @@ impl GroupConfigs {
     /// Checks this change against the group's present configs.
     ///
     /// # Errors
-    /// A name or a value is invalid, or needs a higher level.
+    /// A name or a value is invalid.
     pub fn check(&self, image: &Image, group: &str) -> Result<(), Error> {
         let keys = Vec::from_iter(GroupConfig::keys());
         if self.unset.len() > keys.len()
             || self.set.keys().chain(&self.unset).any(|key| !keys.contains(&key.as_str()))
         {
             return Err(invalid("set", format_args!("a group has only {}; name each once", keys.join(", "))));
-        }
-        if GroupConfig::needs_feature(&self.set, &self.unset) {
-            image.require(GroupConfig::FEATURE)?;
         }
 
         let mut configs = image.configs_of_group(group);
@@ -51,19 +44,7 @@ impl GroupConfigs {
     }
 }
 
-impl Recovery {
-    /// Below this level, only `mqd recover` helps a partition that has lost its majority.
-    pub const FEATURE: Feature = Feature { name: "recovering one partition", level: Level::THIRD };
-}
-
 impl QueueChange {
-    /// Whether only brokers with [`crate::amqp::MANAGEMENT`] know the change.
-    pub fn is_management(&self) -> bool {
-        use QueueAction::{DeleteHost, DeletePolicy, SetHost, SetPolicy};
-        self.needs_created_host
-            || matches!(self.action, Some(SetHost(_) | DeleteHost(()) | SetPolicy(_) | DeletePolicy(())))
-    }
-
     /// The brokers of the partition that the change creates.
     pub fn placement(&self) -> Vec<Vec<BrokerId>> {
         match &self.action {
@@ -102,26 +83,6 @@ impl AddCompanion {
     /// The topic that gets a companion.
     pub fn topic(&self) -> TopicId {
         TopicId::from_slice(&self.topic_id).unwrap_or(Topic::COORDINATORS_ID)
-    }
-}
-
-impl ArchiveChange {
-    /// What the cluster must have for this change.
-    pub(super) fn feature(&self) -> Feature {
-        use ArchiveAction::{
-            AddGaps, Adopt, BeginRestore, CancelHandOver, ChangeDamage, Commit, FencePredecessor, Forget,
-            HandOver, NoteSuccessor, Notified, Promote, Step,
-        };
-        match &self.action {
-            Some(NoteSuccessor(_) | Notified(_) | FencePredecessor(())) => crate::archive::FAILOVER,
-            Some(Promote(promotion)) if promotion.fences => crate::archive::FAILOVER,
-            Some(Step(_) | Promote(_) | HandOver(_) | CancelHandOver(())) => crate::archive::STANDBY,
-            Some(BeginRestore(restore)) if restore.standby.is_some() => crate::archive::STANDBY,
-            Some(Adopt(_) | Forget(_) | ChangeDamage(_) | AddGaps(_)) => DAMAGE,
-            Some(BeginRestore(restore)) if restore.skips_damage => DAMAGE,
-            Some(Commit(backup)) if !backup.lacks.is_empty() => DAMAGE,
-            _ => crate::archive::ARCHIVE,
-        }
     }
 }
 

@@ -1,18 +1,12 @@
 //! Requests to the controller, and its replies.
 
-use crate::amqp::MANAGEMENT;
+use crate::access;
 use crate::config::TopicConfig;
-use crate::image::{BrokerConfigs, Cut, Recovery, Topic};
-use crate::shares::SHARES;
-use crate::{Feature, access};
+use crate::image::{BrokerConfigs, Cut, Topic};
 use mq_types::{BrokerId, Level, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-
-const PLACED: Feature = Feature { name: "choosing the brokers of new partitions", level: Level::SECOND };
-/// The sizes in [`Request::Rebalance`].
-pub const BALANCED_BYTES: Feature = Feature { name: "rebalancing by size", level: Level::FOURTEENTH };
 
 /// A request to change the cluster's metadata. With `validate_only` the request is checked, and nothing changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,40 +203,6 @@ impl Request {
             }
             Request::Placed { request, .. } | Request::Charged { request, .. } => request.enables_tiering(),
             _ => false,
-        }
-    }
-
-    /// What the cluster must have before this request is sent: an older leader could not decode it.
-    pub fn feature(&self) -> Option<Feature> {
-        match self {
-            _ if self.enables_tiering() => Some(crate::archive::ARCHIVE),
-            Request::ChangeArchive { change, .. } => Some(change.feature()),
-            Request::Placed { .. } => Some(PLACED),
-            Request::Rebalance { sizes_bytes, .. } if !sizes_bytes.is_empty() => Some(BALANCED_BYTES),
-            Request::Charged { .. } => Some(SHARES),
-            Request::RecordCuts(_) => Some(Cut::FEATURE),
-            Request::RecoverPartition { .. } => Some(Recovery::FEATURE),
-            Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
-            Request::ChangeAccess {
-                change: access::Change::CreateKey(_) | access::Change::DeleteKey(_),
-                ..
-            } => Some(access::ACCESS_KEYS),
-            Request::ChangeAccess { change, .. } if change.needs_kafka_acls() => Some(access::KAFKA_ACLS),
-            Request::ChangeAccess {
-                change:
-                    access::Change::PutUser(_)
-                    | access::Change::SetPermission(_)
-                    | access::Change::RehashPassword(_),
-                ..
-            } => Some(MANAGEMENT),
-            Request::ChangeAccess { change: access::Change::SetTopicPermission(_), .. } => {
-                Some(crate::amqp::RABBITMQ_ACCESS)
-            }
-            Request::ChangeAccess { change: access::Change::NoteAppliedFile(_), .. } => {
-                Some(access::APPLIED_FILES)
-            }
-            Request::ChangeQueues(change) if change.is_management() => Some(MANAGEMENT),
-            _ => None,
         }
     }
 

@@ -6,16 +6,7 @@ pub use crate::store::groups::{
 };
 
 use super::{Producer, TopicPartition};
-use crate::Feature;
-use mq_types::{Level, PartitionId};
-
-/// Older brokers know neither the requests nor the facts.
-pub const IDEMPOTENCY_KEYS: Feature =
-    Feature { name: "an idempotency key or an atomic call", level: Level::ELEVENTH };
-
-/// Older brokers know neither [`KeyRequests`] nor the facts of packed keys.
-pub const PACKED_KEYS: Feature =
-    Feature { name: "claiming several idempotency keys at once", level: Level::FIFTEENTH };
+use mq_types::PartitionId;
 
 impl Claim {
     /// Whether the claim may be a part of [`KeyRequests`], which opens no transaction and may be repeated.

@@ -148,10 +148,6 @@ impl Subscription {
     }
 }
 
-/// [`Request::SelfAssigned`].
-pub const SELF_ASSIGNED_GROUPS: Feature =
-    Feature { name: "a group whose members divide the partitions themselves", level: Level::THIRTEENTH };
-
 /// A member's id is stored with each partition that it holds, and with each step of a history.
 pub const MEMBER_ID_BYTES_MAX: usize = 64;
 

@@ -1,7 +1,6 @@
 //! What the image knows of a broker.
 
-use crate::Feature;
-use mq_types::{DirectoryId, Level, Levels};
+use mq_types::{DirectoryId, Levels};
 
 /// What a broker has registered with the controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,7 +11,7 @@ pub struct BrokerInfo {
     pub grpc_endpoint: String,
     /// The addresses for Kafka clients, as host:port; one for each listener.
     pub kafka_endpoints: Vec<String>,
-    /// The same for RocketMQ's classic clients. Empty without [`BrokerInfo::REMOTING`].
+    /// The same for RocketMQ's classic clients.
     pub remoting_endpoints: Vec<String>,
     /// The address for other brokers, as host:port.
     pub peer_endpoint: String,
@@ -24,11 +23,6 @@ pub struct BrokerInfo {
     pub levels: Levels,
     /// Whether the broker's disk has no room for records. The engine sets this when it registers the broker.
     pub disk_full: bool,
-}
-
-impl BrokerInfo {
-    /// [`BrokerInfo::remoting_endpoints`], which an older broker would not store.
-    pub const REMOTING: Feature = Feature { name: "RocketMQ's remoting protocol", level: Level::THIRTEENTH };
 }
 
 /// What a drained broker gives away.

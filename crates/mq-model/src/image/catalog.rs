@@ -8,7 +8,7 @@ mod retention;
 mod standby;
 mod succession;
 
-pub use damage::{DAMAGE, Fate};
+pub use damage::Fate;
 
 use super::{Backup, Catalog, Schedule};
 use crate::api::{Error, RETRY_SOON_MS, invalid};

@@ -4,9 +4,6 @@
 use crate::Feature;
 use mq_types::{Level, TopicId};
 
-/// Companions, and the decisions on their records.
-pub const HALF_MESSAGES: Feature = Feature { name: "a half message", level: Level::SIXTH };
-
 /// `x-delayed-message` exchanges that route a message when it is due, and [`DELAYED_MESSAGES_TOPIC`].
 pub const DELAYED_ROUTING: Feature =
     Feature { name: "routing a delayed message when it is due", level: Level::SIXTEENTH };
@@ -57,16 +54,6 @@ impl Companion {
         match self {
             Companion::Halves => "half messages",
             Companion::Scheduled => "scheduled records",
-        }
-    }
-
-    /// What the cluster must have for such a companion.
-    pub fn feature(self) -> Feature {
-        match self {
-            Companion::Halves => HALF_MESSAGES,
-            Companion::Scheduled => {
-                Feature { name: "a record that is appended when it is due", level: Level::THIRTEENTH }
-            }
         }
     }
 

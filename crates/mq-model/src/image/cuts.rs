@@ -2,8 +2,7 @@
 //! were cut off, so each coordinator moves its groups back to these places (`mq-groups/leader/cuts`).
 
 use super::{Cut, Image};
-use crate::Feature;
-use mq_types::{Index, Level, Offset, QuorumId};
+use mq_types::{Index, Offset, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,9 +10,6 @@ use std::sync::Arc;
 const CUTS_PER_LOG_MAX_COUNT: usize = 4;
 
 impl Cut {
-    /// Below this level, the image has no cuts.
-    pub const FEATURE: Feature = Feature { name: "moving groups back to a cut", level: Level::THIRD };
-
     /// A cut that is yet to be recorded.
     pub fn new(quorum: QuorumId, next_offset: Offset) -> Cut {
         Cut { quorum: quorum.0, next_offset: next_offset.0, revision: 0 }

@@ -8,12 +8,8 @@
 //! - **The last known value plus a margin.** This bound holds if a clock is wrong.
 
 use super::Image;
-use crate::Feature;
-use mq_types::{Level, Term, planted};
-
-/// Older replicas would apply the same commands with other results.
-pub const UNIQUE_IDENTIFIERS: Feature =
-    Feature { name: "identifiers that stay unique across a restore", level: Level::FIFTEENTH };
+use crate::old_levels::UNIQUE_IDENTIFIERS;
+use mq_types::{Term, planted};
 
 /// The clock counts from 2024, in ms since the Unix epoch.
 const CLOCK_START_MS: i64 = 1_704_067_200_000;

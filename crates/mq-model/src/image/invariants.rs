@@ -78,7 +78,7 @@ impl Image {
                     &partition.quorum,
                 )?;
                 // A standby gives a new quorum to a partition that it copies again.
-                let floor = if self.has(crate::archive::STANDBY) { QuorumId(0) } else { previous };
+                let floor = if self.has(crate::old_levels::STANDBY) { QuorumId(0) } else { previous };
                 ensure(partition.quorum > floor, "the quorum ids of a topic ascend", &partition.quorum)?;
                 let fits = partition.quorum.is_coordinator() == (topic.id == Topic::COORDINATORS_ID);
                 ensure(fits, "quorums 1 to 8 are those of the coordinators", &partition.quorum)?;

@@ -5,7 +5,7 @@
 //! - A [`Companion`] keeps records that are not yet appended to their topic.
 //! - An AMQP queue has a topic, which other protocols may use too.
 
-use super::{Companion, DeclaredQueue, Image, SHARED_TOPICS, Topic};
+use super::{Companion, DeclaredQueue, Image, Topic};
 use crate::Feature;
 use crate::config::QueueConfig;
 use mq_types::partitioner::partition_for_key;
@@ -94,8 +94,7 @@ impl Image {
         let Some(info) = topic.queues.get(DeclaredQueue::GROUP) else { return false };
         let is_lasting =
             |queue: &DeclaredQueue| queue.owner.is_none() && !info.amqp_name.starts_with(SERVER_NAMED_PREFIX);
-        self.has(SHARED_TOPICS)
-            && self.declared_queue(topic).is_some_and(|queue| queue.has_own_topic() && is_lasting(queue))
+        self.declared_queue(topic).is_some_and(|queue| queue.has_own_topic() && is_lasting(queue))
     }
 
     /// Whether this topic goes to the trash if the broker deletes its AMQP queue with a backlog. Temporary queues do not,

@@ -1,17 +1,12 @@
 //! A topic and its partitions.
 
 use super::Assignment;
-use crate::feature::Feature;
-use mq_types::{Level, Offset, PartitionId, QuorumId, ReplicaId, TopicId};
+use mq_types::{Offset, PartitionId, QuorumId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// For how long nothing of a restored topic is deleted by age, in ms. An old backup would be erased at once.
 const RETENTION_PAUSE_MS: i64 = 24 * 60 * 60 * 1_000;
-
-/// A topic that outlives its AMQP queue. An older broker would purge the topic, or deliver its messages again.
-pub const SHARED_TOPICS: Feature =
-    Feature { name: "sharing a topic between AMQP and other protocols", level: Level::EIGHTH };
 
 /// A topic, live or in the trash.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,12 +4,7 @@
 //! refuse, `^(?!amq\.)`: a negative look-ahead at the start is compiled as a second expression that must not match.
 //! A pattern that the library refuses is translated, and tried again.
 
-use crate::Feature;
-use mq_types::Level;
 use regex::bytes::{Regex, RegexBuilder};
-
-/// Patterns that need a translation. On an older broker they would match nothing.
-pub const PCRE_PATTERNS: Feature = Feature { name: "a pattern in this form", level: Level::FIFTEENTH };
 
 /// The longest pattern, in bytes.
 const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -63,11 +58,6 @@ impl PartialPattern {
     pub fn matches(&self, name: &str) -> bool {
         let name = name.as_bytes();
         self.required.is_match(name) && !self.forbidden.as_ref().is_some_and(|it| it.is_match(name))
-    }
-
-    /// Whether a valid pattern waits for [`PCRE_PATTERNS`].
-    pub fn needs_translation(text: &str) -> bool {
-        PartialPattern::compile_as_written(text, STORED_BYTES_MAX).is_err()
     }
 
     /// A text that compiles as it is written keeps that meaning, so no stored permission changes.

@@ -9,7 +9,7 @@ use mq_auth::Session;
 use mq_engine::Input;
 use mq_model::archive::{Inspection, ObjectId, Request};
 use mq_model::controller::{ArchiveAction, DamageChange};
-use mq_model::image::{DAMAGE, Damage};
+use mq_model::image::Damage;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub(super) async fn report_damage(router: &Router) {
             damage.problem
         );
     }
-    if image.has(DAMAGE) && !found.is_empty() {
+    if !found.is_empty() {
         let change = ArchiveAction::ChangeDamage(DamageChange { found, ..DamageChange::default() });
         if router.change_metadata(caller, None, change.into()).await.is_ok() {
             noted.iter().for_each(|damage| router.local.stores.failures.forget(&damage.problem));

@@ -4,7 +4,6 @@
 use crate::forward::Caller;
 use crate::node::Node;
 use mq_auth::Session;
-use mq_model::archive::FAILOVER;
 use mq_model::controller::ArchiveAction;
 use mq_model::image::Successor;
 use mq_types::Backoff;
@@ -40,7 +39,7 @@ async fn find_fence(node: &Node) -> Option<Successor> {
     // Metadata that is still being replayed may lack the first backup, so having an archive is reason enough to look.
     let image = node.images.current();
     let catalog = &image.catalog;
-    if !image.has(FAILOVER) || !catalog.is_open() || catalog.standby().is_some() || catalog.is_fenced() {
+    if !catalog.is_open() || catalog.standby().is_some() || catalog.is_fenced() {
         return None;
     }
 

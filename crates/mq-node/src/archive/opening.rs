@@ -5,7 +5,6 @@ use crate::local::REPORT_WAIT;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use mq_model::api::{Error, invalid};
-use mq_model::archive::ARCHIVE;
 use mq_model::controller::ArchiveAction;
 use mq_peer::wire::response::StoreReport;
 use mq_types::BrokerId;
@@ -18,7 +17,7 @@ const STORE_WAIT: Duration = Duration::from_secs(5);
 /// nothing is written.
 ///
 /// # Errors
-/// The level is too low, or a store is missing, fails or is not the same. Clients should not simply try again.
+/// A store is missing, fails or is not the same. Clients should not simply try again.
 pub fn open_archive<'a>(
     router: &'a Router,
     caller: &'a Caller,
@@ -26,7 +25,6 @@ pub fn open_archive<'a>(
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         let image = router.local.replicas.images.current();
-        image.require(ARCHIVE)?;
         let archive = router.local.stores.archive().map_err(|error| invalid("store", error))?;
         let is_open = image.catalog.is_open();
         let tried = async {

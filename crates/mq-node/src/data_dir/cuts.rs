@@ -42,24 +42,12 @@ async fn record_cuts(router: &Router, cuts: &[(QuorumId, Offset)]) -> Result<(),
     if !image.is_known() {
         return Err(crate::refusals::NO_LEADER);
     }
-    let is_recorded = image.has(Cut::FEATURE);
-    if is_recorded {
-        let cuts = cuts.iter().map(|&(quorum, next_offset)| Cut::new(quorum, next_offset)).collect();
-        router.change_metadata(&caller, None, Request::RecordCuts(cuts)).await?;
-    }
+    let recorded = cuts.iter().map(|&(quorum, next_offset)| Cut::new(quorum, next_offset)).collect();
+    router.change_metadata(&caller, None, Request::RecordCuts(recorded)).await?;
     for &(quorum, offset) in cuts.iter().filter(|(quorum, _)| !quorum.is_coordinator()) {
         let Some((topic, info)) = image.partition(quorum) else { continue };
         let partition = format!("{}/{}", topic.name, info.id);
-        if is_recorded {
-            tracing::info!(partition, %offset, "groups that were beyond the cut of a repair go back to it");
-        } else {
-            tracing::warn!(
-                partition,
-                %offset,
-                "groups that are beyond the cut of a repair will skip new records; below level 3, seek them \
-                 back to this offset with `mqctl group seek`"
-            );
-        }
+        tracing::info!(partition, %offset, "groups that were beyond the cut of a repair go back to it");
     }
     Ok(())
 }

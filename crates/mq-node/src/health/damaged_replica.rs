@@ -3,9 +3,9 @@
 use super::{Finding, Severity};
 use crate::upkeep::corrupt_ranges::{CorruptionReport, HealingObstacle};
 use mq_log::CorruptRange;
-use mq_model::image::{Assignment, ReportedHealth};
+use mq_model::image::Assignment;
 use mq_types::healing::Hole;
-use mq_types::{BrokerId, FindingCode, Level, QuorumId};
+use mq_types::{BrokerId, FindingCode, QuorumId};
 use std::path::Path;
 
 /// Corrupt ranges of one log that a message names.
@@ -17,14 +17,12 @@ pub(super) struct DamagedReplica<'a> {
     pub(super) assignment: &'a Assignment,
     pub(super) broker: BrokerId,
     pub(super) data_dir: &'a Path,
-    /// The cluster's level.
-    pub(super) level: Level,
     pub(super) report: CorruptionReport,
 }
 
 impl DamagedReplica<'_> {
     pub(super) fn finding(&self, subject: &str) -> Finding {
-        let (severity, advice) = self.advice(subject);
+        let (severity, advice) = self.advice();
         let mut message = format!("broker {}'s copy {}. {advice}", self.broker, self.damage_text());
         let failure = self.report.obstacles.iter().find_map(|obstacle| match obstacle {
             HealingObstacle::Failure(error) => Some(error),
@@ -39,7 +37,7 @@ impl DamagedReplica<'_> {
         Finding::new(severity, FindingCode::DamagedReplica, subject, message)
     }
 
-    fn advice(&self, subject: &str) -> (Severity, String) {
+    fn advice(&self) -> (Severity, String) {
         let dir = self.data_dir.display();
         let verify = format!("When the broker is stopped, `mqctl log verify {dir}` shows all corruption");
         let without_copy = self.report.obstacles.iter().find_map(|obstacle| match obstacle {
@@ -53,16 +51,11 @@ impl DamagedReplica<'_> {
             );
             return (Severity::Error, advice);
         }
-        let mut others = self.assignment.replicas.iter().filter(|info| info.replica.broker() != self.broker);
-        let can_fetch = others.clone().next().is_some() && self.level >= Level::THIRD;
+        let can_fetch = self.assignment.replicas.iter().any(|info| info.replica.broker() != self.broker);
         if can_fetch || !self.may_hide_records() {
             let advice = "It is repaired automatically as soon as a broker with an intact copy responds. Start any broker \
                           that is down, and check the disk";
             (Severity::Warning, advice.to_owned())
-        } else if others.any(|info| info.health == ReportedHealth::Sound && info.accepted_directory.is_some())
-        {
-            let advice = "Automatic repair requires cluster level 3. To replace it with a copy of a healthy replica before then";
-            (Severity::Warning, format!("{advice}, {}", self.refill_advice(subject)))
         } else {
             let advice =
                 "No other copy is healthy. Reads of corrupt records can fail, and readers can seek past them";
@@ -75,18 +68,6 @@ impl DamagedReplica<'_> {
         let CorruptionReport { ranges, has_more, .. } = &self.report;
         self.quorum.is_partition()
             && (ranges.is_empty() || *has_more || ranges.iter().any(CorruptRange::has_records))
-    }
-
-    /// The commands that give the broker a new replica of a partition, which is filled from the leader.
-    fn refill_advice(&self, partition: &str) -> String {
-        let all = self.assignment.brokers();
-        let others = Vec::from_iter(all.iter().copied().filter(|other| *other != self.broker));
-        let [others, all] =
-            [others, all].map(|brokers| Vec::from_iter(brokers.iter().map(ToString::to_string)).join(","));
-        format!(
-            "run `mqctl partition move {partition} --to {others} --yes` and then \
-             `mqctl partition move {partition} --to {all}`"
-        )
     }
 
     /// Which ranges of the log are corrupt.

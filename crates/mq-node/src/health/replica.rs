@@ -30,7 +30,6 @@ pub(super) fn check_replica(
                 assignment,
                 broker: node.meta.broker_id,
                 data_dir: &node.local.corrupt_ranges.data_dir,
-                level: node.images.current().level,
                 report: node.local.corrupt_ranges.report(quorum, view.log_start),
             };
             Some(damaged.finding(&subject()))

@@ -1,6 +1,7 @@
 //! What a broker waits for while it starts, when it has no metadata and knows only the peers that it has met.
 
 use super::{Finding, RECOVER, Severity, broker_subject};
+use crate::peers::older::advice_on_older_peers;
 use crate::peers::{PeerStatus, Peers};
 use crate::replicas::views::Views;
 use crate::routing::Images;
@@ -10,6 +11,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::SetOnce;
 
 const FOR_SEEDS: &str = "it waits for its seeds, to bootstrap or join a cluster";
+const FOR_UPGRADES: &str = "it waits until no broker runs a much older version";
 const FOR_MAJORITY: &str = "it waits for a majority of the brokers";
 
 /// Shows how far the start of a broker is. Clones show the same.
@@ -50,6 +52,9 @@ impl StartProgress {
         if is_alone || !images.current().cluster_id.is_empty() {
             return None;
         }
+        if advice_on_older_peers(&peers).is_some() {
+            return Some(FOR_UPGRADES);
+        }
         Some(if hello.has_cluster() { FOR_MAJORITY } else { FOR_SEEDS })
     }
 
@@ -61,6 +66,9 @@ impl StartProgress {
             Some((FOR_SEEDS, peers)) => {
                 let seeds = Vec::from_iter(peers.identity.hello().seeds).join(", ");
                 format!("{FOR_SEEDS}; start the brokers at {seeds}; its log says which are missing")
+            }
+            Some((FOR_UPGRADES, peers)) => {
+                format!("{FOR_UPGRADES}: {}", advice_on_older_peers(&peers).unwrap_or_default())
             }
             Some((_, peers)) => {
                 let is_new = peers.identity.hello().controller_replica.is_none();

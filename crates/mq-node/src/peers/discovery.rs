@@ -8,6 +8,7 @@ use crate::options::StartError;
 use futures::future::join_all;
 use mq_peer::wire::{Consequence, Purpose};
 use mq_peer::{Founding, Hello};
+use mq_types::Level;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,6 +48,11 @@ impl Peers {
                     let members = answers.values().flatten().filter(|peer| peer.cluster_id == cluster_id);
                     let level = members.filter_map(|member| member.cluster_level).max();
                     break (cluster_id, true, level, answers);
+                }
+                Founding::Found(level) if level < Level::OLDEST_SERVED => {
+                    self.complain(&format!(
+                        "waiting for a cluster: a seed runs version 0.{level}; upgrade it"
+                    ));
                 }
                 Founding::Found(level) => {
                     let members = &mut self.identity.roster.lock().members;

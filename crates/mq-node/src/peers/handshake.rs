@@ -115,7 +115,10 @@ impl Peers {
     }
 
     fn with_admission<T>(&self, peer: &Hello, decide: impl FnOnce(Admission<'_>) -> T) -> T {
-        let (own, image) = (self.identity.hello(), self.images.current());
+        let image = self.images.current();
+        let mut own = self.identity.hello();
+        // The roster learns of a raise up to a second later.
+        own.cluster_level = own.cluster_level.max(image.is_known().then_some(image.level));
         let connected_run = self.link(peer.broker).and_then(|link| link.connected_run());
         decide(Admission { own: &own, roster: &self.identity.roster.lock(), image: &image, connected_run })
     }

@@ -53,6 +53,8 @@ pub struct PeerStatus {
     pub directory: Option<DirectoryId>,
     /// Whether that directory had a replica of quorum 0 then. A new one has none.
     pub has_controller_replica: bool,
+    /// Whether its version lacked [`mq_types::Level::OLDEST_SERVED`] then.
+    pub is_too_old: bool,
     /// How far its wall clock is behind that of this broker, in ms, while it is connected.
     pub clock_behind_ms: Option<i64>,
     /// Votes, heartbeats, responses and commands that wait to be sent, in bytes.
@@ -163,6 +165,7 @@ impl Link {
         let mut status = self.status.lock();
         status.directory = Some(peer.directory);
         status.has_controller_replica = peer.controller_replica.is_some();
+        status.is_too_old = peer.levels.newest < mq_types::Level::OLDEST_SERVED;
     }
 
     /// Returns whether the link has come up or gone down by this.

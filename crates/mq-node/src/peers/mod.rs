@@ -12,6 +12,7 @@ mod identity;
 mod inquiry;
 mod link;
 mod listener;
+pub(crate) mod older;
 mod proofs;
 mod resolver;
 mod sender;

@@ -6,6 +6,7 @@ use super::connection::PeerError;
 use crate::clock::wall_ms;
 use mq_engine::Input;
 use mq_peer::Founding;
+use mq_types::Level;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -94,5 +95,7 @@ fn follow_image(peers: &Arc<Peers>) {
         }
     }
     let mut roster = peers.identity.roster.lock();
-    roster.cluster_level = roster.cluster_level.max(Some(image.level));
+    // Even if a read-only controller keeps a lower level, older versions cannot read what this one writes.
+    let level = image.level.max(Level::OLDEST_SERVED);
+    roster.cluster_level = roster.cluster_level.max(Some(level));
 }

@@ -12,15 +12,11 @@ use crate::routing;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use mq_log::ReadBatches;
-use mq_model::Feature;
 use mq_model::api::{Error, Isolation};
-use mq_types::{ErrorReason, Level, Offset, ReplicaId, Term};
+use mq_types::{ErrorReason, Offset, ReplicaId, Term};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-const COPY_READS: Feature =
-    Feature { name: "reading corrupt records from another broker", level: Level::THIRD };
 
 /// For how long a replica that is behind is asked again. A follower hears of a commit a moment late.
 const BEHIND_WAIT: Duration = Duration::from_secs(5);
@@ -112,11 +108,8 @@ impl Router {
         request: &C,
     ) -> Result<Option<C::Reply>, Error> {
         let image = self.local.replicas.images.current();
-        let mut brokers =
+        let brokers =
             BTreeSet::from_iter(routing::assignment(&image, partition)?.ids().map(ReplicaId::broker));
-        if !image.has(COPY_READS) {
-            brokers.retain(|broker| *broker == self.local.replicas.broker);
-        }
         let mut answers = FuturesUnordered::new();
         for broker in brokers {
             answers.push(self.ask_copy(Leader { broker, term }, caller, request));

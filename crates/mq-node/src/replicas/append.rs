@@ -116,8 +116,7 @@ impl Replicas {
         // Dead letters are copies of accepted records, and must not be refused. Only their waiver identifies them.
         let is_lowered = fitted_bytes < configured_bytes
             && batch.compression() != Ok(Compression::None)
-            && !provenance.waives_default_size_limit
-            && self.images.current().has(TopicConfig::SIZE_WAIVERS);
+            && !provenance.waives_default_size_limit;
         let decompressed_bytes_max = if is_lowered { fitted_bytes } else { configured_bytes };
         ValidateOptions { size_bytes_max, decompressed_bytes_max }
     }

@@ -61,7 +61,7 @@ impl Writer {
         }
     }
 
-    /// Uses what the cluster's level allows.
+    /// See [`ShardWriter::follow`].
     pub(crate) fn follow(&mut self, image: &Image) {
         self.writer.follow(image);
     }

@@ -9,7 +9,7 @@ use crate::shards::events;
 use mq_engine::{Event, Input};
 use mq_log::{CorruptRange, OsDisk, Reader};
 use mq_types::healing::{Hole, Place};
-use mq_types::{Level, Offset, Position, QuorumId, ReplicaId, SegmentNumber};
+use mq_types::{Offset, Position, QuorumId, ReplicaId, SegmentNumber};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -65,10 +65,6 @@ impl CorruptRanges {
         let (quorum, replica, image) = (reader.quorum(), reader.replica(), self.replicas.images.current());
         if self.replicas.views.reader_of(quorum, replica).is_none() || !reader.has_file_of(range) {
             return; // the replica or the file was deleted after the read began
-        }
-        // Below level 3 the controller never learns that a replica is sound again, and reads can do without an index.
-        if range.is_in_index() && image.level < Level::THIRD {
-            return;
         }
         if self.change(quorum, replica, |known| known.remember(reader, range)) {
             self.replicas.metrics.log_corrupt_frames.inc();

@@ -11,18 +11,14 @@ use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
 use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
 use crate::isolation::{Isolation, Stagger};
-use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, Cause, Change, DISCARD_HISTORY, Deferral, Discard, DiscardCause, DiscardRecords,
-    Discards, OWN_FAILURES, Status, Token, Tokens, Verdict,
+    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, Status,
+    Token, Tokens, Verdict,
 };
-use mq_types::{Level, Offset};
+use mq_types::Offset;
 use std::collections::BTreeSet;
 use std::ops::Range;
-
-/// [`Delivery::returns_count`]. An older replica would not count.
-const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
 
 /// How many characters of the reason for a rejection or a release are kept.
 const REASON_CHARS_MAX: usize = 200;
@@ -165,8 +161,7 @@ impl Queue {
 
     /// Ends the delivery of a locked record without counting an attempt.
     pub(super) fn give_back(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
-        let counts_return = context.image.has(RETURNS_COUNT);
-        let deferral = Deferral { was_delivered: true, counts_return, ..Deferral::default() };
+        let deferral = Deferral { was_delivered: true, counts_return: true, ..Deferral::default() };
         self.change(offset, Change::Defer(deferral), context);
     }
 
@@ -221,9 +216,7 @@ impl Queue {
         };
 
         // Only the leader that has delivered a record knows what it was delivered with.
-        let is_own = (is_alone && lock.token.term == context.term.0)
-            || self.delivers_check_backs
-            || !context.image.has(OWN_FAILURES);
+        let is_own = (is_alone && lock.token.term == context.term.0) || self.delivers_check_backs;
         let failure = if is_own { Failure::Own } else { Failure::Shared { is_behind } };
         self.fail(lock.token, failure, delay_ms, "", context);
     }
@@ -290,11 +283,7 @@ impl Queue {
     /// Gives up a record that is not settled.
     pub(super) fn discard(&mut self, offset: Offset, cause: DiscardCause, context: &mut TurnContext<'_>) {
         self.totals.count_discards(cause, 1);
-        let change = if context.image.has(DISCARD_HISTORY) {
-            Change::Discard(Discard { cause: cause.into(), at_ms: context.now.wall_ms })
-        } else {
-            Change::Settle(())
-        };
+        let change = Change::Discard(Discard { cause: cause.into(), at_ms: context.now.wall_ms });
         self.change(offset, change, context);
     }
 
@@ -315,9 +304,7 @@ impl Queue {
     /// Counts messages that a broker has discarded outside the engine.
     pub(super) fn count_discards(&mut self, discards: Discards, context: &mut TurnContext<'_>) {
         self.totals.count_discards(discards.cause(), discards.count);
-        if context.image.has(DISCARD_HISTORY) {
-            context.commands.count_discards(self.id, discards);
-        }
+        context.commands.count_discards(self.id, discards);
     }
 
     /// Keeps a redrive from bringing this record back, if it was discarded.

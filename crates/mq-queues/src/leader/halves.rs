@@ -3,7 +3,7 @@
 use super::context::{RECALLED_RUNS_MAX_COUNT, TurnContext};
 use super::queue::Queue;
 use mq_model::api::{Error, invalid};
-use mq_model::queues::{Change, PROVISIONAL_ROLLBACKS, ProvisionalRollback, Resolve};
+use mq_model::queues::{Change, ProvisionalRollback, Resolve};
 use mq_types::{Offset, planted};
 use std::ops::Range;
 
@@ -52,7 +52,6 @@ pub(super) fn roll_back_provisionally(
     context: &mut TurnContext<'_>,
 ) -> Result<u64, Error> {
     let offset = half_message_at(offset, context)?;
-    context.image.require(PROVISIONAL_ROLLBACKS)?;
     let Some(status) = context.backlog(queue.id).status(offset).filter(|it| !it.is_committed) else {
         return Ok(0);
     };

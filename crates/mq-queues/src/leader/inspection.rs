@@ -5,9 +5,7 @@ use super::obstacles;
 use super::queue::Queue;
 use super::taken::Lock;
 use super::tally::Length;
-use mq_model::queues::{
-    ConsumerSummary, DETAILED_STATISTICS, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary,
-};
+use mq_model::queues::{ConsumerSummary, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary};
 use mq_types::Offset;
 use std::ops::Range;
 
@@ -26,12 +24,11 @@ pub(super) fn summary_of(queue: &mut Queue, context: &TurnContext<'_>) -> Summar
     // The surplus of a queue that is too long is about to die.
     let ready_records_max = queue.config.ready_records_max.filter(|_| !queue.config.refuses_overflow);
     let ready_count = queue.ready_count(backlog, end).min(ready_records_max.unwrap_or(u64::MAX));
-    let has_sizes = context.image.has(DETAILED_STATISTICS);
     Summary {
         queue: queue.id,
         ready_count,
-        ready_bytes: if has_sizes { extrapolated_bytes(queue.lookahead.length(), ready_count) } else { None },
-        locked_bytes: if has_sizes { locked_bytes(queue) } else { None },
+        ready_bytes: extrapolated_bytes(queue.lookahead.length(), ready_count),
+        locked_bytes: locked_bytes(queue),
         locked_count: queue.taken.locked_count,
         parked_count: backlog.parked_count(),
         dead_count: backlog.dead_count(),

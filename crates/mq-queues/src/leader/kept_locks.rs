@@ -7,7 +7,7 @@
 use super::consumers::Consumers;
 use super::context::TurnContext;
 use super::taken::{Owner, TakenRecord, TakenRecords};
-use mq_model::queues::{Change, KeptLock, KeptLocks, Token, WORKER_SESSIONS};
+use mq_model::queues::{Change, KeptLock, KeptLocks, Token};
 use mq_types::Offset;
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ impl LockKeeper {
                 expires_at_ms: context.now.wall_ms.saturating_add(left_ms.into()),
                 left_ms,
                 has_consumer: consumer.is_some(),
-                session: if context.image.has(WORKER_SESSIONS) { session } else { None },
+                session,
             });
         }
         if !locks.is_empty() {

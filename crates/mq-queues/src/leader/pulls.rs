@@ -17,8 +17,8 @@ use crate::failures::{further_attempt, is_final_delivery};
 use crate::isolation::may_share_batch;
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Change, ConsumerId, Delivery, KEPT_LOCKS, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled,
-    Reply, Role, Token,
+    Change, ConsumerId, Delivery, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled, Reply, Role,
+    Token,
 };
 use mq_types::{BrokerId, Index, Offset};
 
@@ -42,7 +42,6 @@ impl Queue {
         if pull.lock_ms == 0 {
             pull.lock_ms = self.config.lock_ms;
         }
-        pull.keeps_locks &= context.image.has(KEPT_LOCKS);
 
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);
@@ -85,7 +84,6 @@ impl Queue {
             anonymous_credit: if consumer.is_none() { credit } else { 0 },
             bytes_max: pull.bytes_max,
             lock_ms: pull.lock_ms,
-            wants_secret: pull.secret != 0,
             keeps_locks: pull.keeps_locks,
             is_whole_batch: pull.is_whole_batch,
             broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
@@ -281,7 +279,7 @@ impl Queue {
             }
 
             *context.last_lock = delivery.token.number;
-            delivery.token = context.sign(self.id, delivery.token, pull.wants_secret);
+            delivery.token = context.sign(self.id, delivery.token);
             self.hold(offset, Hold::Locked(locked(&delivery)), context);
             self.credit.use_one();
             self.totals.delivered += 1;

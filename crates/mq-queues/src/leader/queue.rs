@@ -20,7 +20,7 @@ use mq_model::Alarm;
 use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, Status, TTL_HISTORY, Totals};
+use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, Status, Totals};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
 use std::collections::{BTreeSet, VecDeque};
@@ -196,9 +196,7 @@ impl Queue {
     /// Logs a change of `ttl.ms`, ahead of the records of this turn.
     pub(super) fn record_ttl(&mut self, context: &mut TurnContext<'_>) {
         let history = &context.backlog(self.id).ttls;
-        if !context.image.has(TTL_HISTORY) {
-            self.ttl = TtlRecorder::new(self.config.ttl_ms);
-        } else if let Some(change) = self.ttl.record(self.config.ttl_ms, history, context.entry) {
+        if let Some(change) = self.ttl.record(self.config.ttl_ms, history, context.entry) {
             context.commands.add_for_queue(self.id, Change::SetTtl(change));
         }
     }

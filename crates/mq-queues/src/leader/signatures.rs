@@ -2,27 +2,19 @@
 //! never knew; without the signature, anybody could settle a record with a token that no delivery has had.
 
 use super::context::TurnContext;
-use mq_model::Feature;
-use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
 use mq_model::queues::Token;
 use mq_types::sip_hash::sip_hash;
-use mq_types::{Level, Offset, planted};
-
-/// Below this level, a token may be from a leader of an older version, which has not signed it.
-const SIGNED_TOKENS: Feature = Feature { name: "refusing made-up lock tokens", level: Level::NINTH };
+use mq_types::{Offset, planted};
 
 impl TurnContext<'_> {
-    /// Gives a new token its secret. `wants_secret`: the pull is from a broker that can pass one on.
-    pub(super) fn sign(&self, queue: u64, token: Token, wants_secret: bool) -> Token {
-        let has_secret = wants_secret || self.image.has(SIGNED_TOKENS);
-        Token { secret: if has_secret { self.signature(queue, token) } else { 0 }, ..token }
+    /// Gives a new token its secret.
+    pub(super) fn sign(&self, queue: u64, token: Token) -> Token {
+        Token { secret: self.signature(queue, token), ..token }
     }
 
     /// Whether a leader of this queue can have made the token.
     pub(super) fn is_genuine(&self, queue: u64, token: Token) -> bool {
-        !self.image.has(SIGNED_TOKENS)
-            || token.secret == self.signature(queue, token)
-            || planted!("ack_without_a_delivery_counts")
+        token.secret == self.signature(queue, token) || planted!("ack_without_a_delivery_counts")
     }
 
     /// The key is the cluster's random seed, which it gets with its first user. Before that, everybody may do everything.
@@ -32,9 +24,7 @@ impl TurnContext<'_> {
         let fields = [self.quorum.0, queue, token.term, token.number, token.offset, token.attempts.into()];
         let mut signed = fields.map(u64::to_le_bytes).concat();
         // After a cut, a late ack for a lost record would otherwise settle the new record with its offset.
-        if self.image.has(UNIQUE_IDENTIFIERS) {
-            signed.extend(self.image.lineage(self.quorum, Offset(token.offset)));
-        }
+        signed.extend(self.image.lineage(self.quorum, Offset(token.offset)));
         sip_hash(key, [signed]).max(1) // 0 stands for no secret
     }
 }

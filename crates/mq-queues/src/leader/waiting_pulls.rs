@@ -21,7 +21,6 @@ pub(super) struct WaitingPull {
     pub(super) anonymous_credit: u64,
     pub(super) bytes_max: u64,
     pub(super) lock_ms: u32,
-    pub(super) wants_secret: bool,
     pub(super) keeps_locks: bool,
     /// See [`mq_model::queues::Pull::is_whole_batch`].
     pub(super) is_whole_batch: bool,

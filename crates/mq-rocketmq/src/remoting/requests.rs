@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures::TryFutureExt;
 use mq_broker::api::invalid;
 use mq_broker::auth::{Credentials, Meter};
-use mq_broker::image::BrokerInfo;
 use mq_broker::{BrokerSession, OffsetSpec};
 use mq_port::Login;
 use std::sync::Arc;
@@ -192,7 +191,6 @@ pub(super) async fn begin(
 }
 
 async fn dispatch(call: Call, asked: Asked, request: Frame) -> Answer<Pending> {
-    call.broker.require_feature(BrokerInfo::REMOTING)?;
     let pause = call.broker.quota_pause(Meter::Requests);
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;

@@ -5,10 +5,8 @@ use super::{ClientIo, Clients, Purpose, history_id};
 use crate::broker::broker_id;
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::Event;
-use crate::feature::Feature;
 use crate::sometimes;
 use mq_checker::history::Fact;
-use mq_model::archive::PINS;
 use mq_model::controller::Request;
 use mq_model::image::Drain;
 use mq_types::{BrokerId, Offset, QuorumId, TopicId};
@@ -183,14 +181,6 @@ impl Clients {
         let mut configs = self.config.topic_configs();
         if let Some(bytes) = self.config.retention_bytes {
             configs.insert("retention.bytes".to_owned(), bytes.to_string());
-        }
-        // Without pins, only a new topic can become a tiered one.
-        if let Some(archive) = self.config.archive
-            && self.config.has(Feature::Tiers)
-            && !self.groups.image.has(PINS)
-            && self.random.one_in(2)
-        {
-            configs.extend(archive.tiering_configs());
         }
         let request = Request::CreateTopic {
             name: name.to_owned(),

@@ -17,8 +17,8 @@ use cleanup::{Cleanup, CleanupCall};
 use mq_model::api::{self, Acks, Produce};
 use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_model::image::Topic;
-use mq_model::queues::{Ack, Operation, Selection, TTL_HISTORY};
-use mq_types::{Level, QuorumId, TopicId};
+use mq_model::queues::{Ack, Operation, Selection};
+use mq_types::{QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
 use worker::{StalePull, Worker};
@@ -32,9 +32,7 @@ const TOPIC_ID: TopicId = TopicId([8; 16]);
 
 pub(crate) struct Jobs {
     options: JobOptions,
-    /// The cluster's level as the clients know it. A leader may not have heard of it yet.
-    level: Level,
-    /// Whether most workers ask for kept locks, once the level has them.
+    /// Whether most workers ask for kept locks.
     keeps_locks: bool,
     random: Random,
     /// The partition and the ids of its queues, once they exist.
@@ -89,10 +87,9 @@ pub(super) enum JobCall {
 }
 
 impl Jobs {
-    pub(super) fn new(seed: u64, level: Level, options: JobOptions) -> Jobs {
+    pub(super) fn new(seed: u64, options: JobOptions) -> Jobs {
         Jobs {
             options,
-            level,
             keeps_locks: Random::new(seed, "kept locks").one_in(3),
             random: Random::new(seed, "jobs"),
             place: None,
@@ -114,9 +111,9 @@ impl Jobs {
         }
     }
 
-    /// Whether the second queue may get a time to live now. At a lower level, older jobs would expire too.
+    /// Whether the second queue may get a time to live now.
     fn may_set_ttl(&self) -> bool {
-        self.level >= TTL_HISTORY.level && self.options.ttl_from.is_some_and(|from| from <= self.end)
+        self.options.ttl_from.is_some_and(|from| from <= self.end)
     }
 
     fn quorum(&self) -> QuorumId {
@@ -221,7 +218,6 @@ impl Clients {
                 self.create_queues(io);
             };
         }
-        all.level = self.groups.image.level;
         let (now_us, is_healed) = (io.context.now_us(), self.healed_at_us.is_some());
         let is_paused = self.is_draining || all.operator.emptying_turns_left > 0;
         let awaits_group = self.config.has_group_on_jobs() && !all.cleanup.has_committed;

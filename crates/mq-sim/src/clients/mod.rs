@@ -143,7 +143,7 @@ impl Clients {
             classic: ClassicGroup::new(config.seed),
             streams: (config.contest == Some(Contest::Streams)).then(|| Streams::new(config.seed)),
             transactions: Transactions::new(config),
-            jobs: config.jobs.map(|options| Jobs::new(config.seed, config.level, options)),
+            jobs: config.jobs.map(|options| Jobs::new(config.seed, options)),
             publishers: config.publishers.map(|route| Publishers::new(config.seed, config.brokers, route)),
             decisions: Decisions::new(config),
             admin: Admin::default(),

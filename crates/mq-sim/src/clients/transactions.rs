@@ -23,7 +23,6 @@ use crowd::Crowd;
 use endings::{Attempt, EndingCall};
 use mq_model::api::{self, Error};
 use mq_model::controller;
-use mq_model::groups::keys::IDEMPOTENCY_KEYS;
 use mq_model::groups::{Action, FetchOffsets, Reply, Request};
 use mq_model::image::Topic;
 use mq_types::{QuorumId, TopicId};
@@ -125,10 +124,9 @@ impl Clients {
                 self.call_for_transaction(CallKind::Writer(slot), request, io);
             }
         }
-        let uses_keys = self.config.has_keyed_calls && self.groups.image.has(IDEMPOTENCY_KEYS);
         match self.calls_topic() {
             Some(topic) => self.run_callers(&topic, io),
-            None if is_watch_due && uses_keys => self.create_calls_topic(io),
+            None if is_watch_due && self.config.has_keyed_calls => self.create_calls_topic(io),
             None => {}
         }
         self.run_endings(io);

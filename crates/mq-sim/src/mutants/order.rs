@@ -12,7 +12,7 @@ use crate::lasting_fault::LastingFault;
 use crate::run_config::{Contest, RunConfig, Scenario};
 use crate::sleep::{self, Lulls};
 use crate::time::ClockJumps;
-use mq_types::{Level, Levels};
+use mq_types::Levels;
 use std::ops::Range;
 
 /// How many seeds are sorted at a time. A range of seeds may have no end.
@@ -144,8 +144,6 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
     (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
     (Hint::Run(|run| run.network.large_loss_ppm > 0), &["lost_install_snapshot"]),
-    (Hint::Run(|run| run.raises.len() > 1), &["raise_skips"]),
-    (Hint::Run(|run| run.level < Level::FOURTH), &["before_their_level"]),
     (
         Hint::Run(|run| !run.has_wrong_clocks()),
         &["recall", "scheduled", "delay_ignored", "filter_judges", "is_wished", "mq-queues/src/scan.rs"],

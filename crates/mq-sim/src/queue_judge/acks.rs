@@ -22,7 +22,7 @@ impl QueueJudge {
         if let Some(other) = lock(0).filter(|lock| lock.token != token && !is_lost) {
             return Err(format!("Q3: {verdict:?} of {token:?} counts during {other:?}"));
         }
-        if self.signs_tokens && token.secret == 0 && !is_lost {
+        if token.secret == 0 && !is_lost {
             return Err(format!("Q3: {verdict:?} of {token:?} counts, but the token has no secret"));
         }
         let is_known_alive = moment.term.is_some_and(|term| self.is_produced_to(term, token.offset))
@@ -57,7 +57,7 @@ impl QueueJudge {
             }
             (Verdict::Release, _) if is_valid => {
                 // The last attempt is repeated for each excused failure. A later leader cannot tell the repeats apart.
-                let may_repeat = self.excuses_failures && token.attempts + 1 >= options.attempts_max;
+                let may_repeat = token.attempts + 1 >= options.attempts_max;
                 if !may_repeat || moment.term == Some(token.term) {
                     fate.releases_count += 1;
                 }

@@ -84,9 +84,9 @@ impl QueueJudge {
             }) || self.may_be_withdrawn(queue, other.offset)
         };
         let grants = account.fates.get(&offset).into_iter().flat_map(|fate| fate.grants.values());
-        let counted = grants.clone().filter(|grant| {
-            !self.has_always_excused || grant.has_failed || grant.delivered_with.iter().all(may_have_ended)
-        });
+        let counted = grants
+            .clone()
+            .filter(|grant| grant.has_failed || grant.delivered_with.iter().all(may_have_ended));
         let attempts_max = account.options.attempts_max;
         counted.count() >= attempts_max as usize
             || grants.count() >= (attempts_max + FURTHER_ATTEMPTS_COUNT) as usize

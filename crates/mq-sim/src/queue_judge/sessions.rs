@@ -124,7 +124,7 @@ impl QueueJudge {
 
         let is_same_leader = held.term == token.term && self.abandoned_at_us < grant.at_us;
         // A new leader computes the time that a lock has left from its wall clock.
-        let is_restored = self.has_always_logged_sessions && grant.is_committed && !self.has_wrong_clocks;
+        let is_restored = grant.is_committed && !self.has_wrong_clocks;
         let is_kept = (is_same_leader || is_restored)
             && grant.acks_count == 0
             && now_us < grant.at_us + grant.lock_ms * US_PER_MS_MIN

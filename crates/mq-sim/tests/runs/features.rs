@@ -18,9 +18,9 @@ fn swarm_draws_each_feature_often_and_leaves_it_out_often() {
 
 #[test]
 fn swarm_stays_at_every_level_and_upgrades_from_every_level() {
-    let Levels { oldest, newest } = Levels::SUPPORTED;
+    let newest = Levels::SUPPORTED.newest;
     let drawn = BTreeSet::from_iter(swarm(2_000).map(|config| (config.level, config.last_level())));
-    let levels = (oldest.0..=newest.0).map(Level);
+    let levels = (Level::OLDEST_SERVED.0..=newest.0).map(Level);
     assert_eq!(drawn, BTreeSet::from_iter(levels.flat_map(|level| [(level, level), (level, newest)])));
 }
 

@@ -321,10 +321,7 @@ impl AccessPlan<'_, '_> {
         for some in denials.chunks(STEP_RULES_COUNT).chain(grants.chunks(STEP_RULES_COUNT)) {
             let (place, rules) = (&some[0].0, Vec::from_iter(some.iter().map(|(_, rule)| rule.clone())));
             let change = Change::AddRules(Rules { rules: rules.clone() });
-            self.plan.check(
-                place,
-                self.after.validate(&change).and_then(|()| change.check_level(&self.session.image())),
-            );
+            self.plan.check(place, self.after.validate(&change));
             rules.iter().for_each(|rule| self.after.rules.insert(rule.clone()));
             let changes = Vec::from_iter(rules.iter().map(|rule| format!("+ ACL {rule}")));
             self.plan.add(place, StateAction::Rules(rules), changes);

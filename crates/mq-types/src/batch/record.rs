@@ -154,8 +154,6 @@ pub(super) struct ParsedRecord<F> {
     pub(super) offset_delta: i32,
     pub(super) key: Option<F>,
     pub(super) value: Option<F>,
-    pub(super) headers_count: u32,
-    pub(super) headers_bytes: u64,
 }
 
 /// Reads the next record. Inlined with all its parts: for small records, the calls take longer than the work.
@@ -180,7 +178,7 @@ pub(super) fn read_record<R: RecordReader>(
     if count < 0 || i64::from(count).cast_unsigned() > left_bytes / HEADER_BYTES_MIN {
         return Err(RecordError::HeaderCount { count, left_bytes }.into());
     }
-    let (headers_count, headers_bytes) = (count.cast_unsigned(), left_bytes);
+    let headers_count = count.cast_unsigned();
     if headers_count > headers_max_count {
         return Err(RecordError::TooManyHeaders { max_count: headers_max_count }.into());
     }
@@ -195,7 +193,7 @@ pub(super) fn read_record<R: RecordReader>(
         0 => reader.end_record(),
         excess_bytes => return Err(RecordError::ExcessBytes { excess_bytes }.into()),
     }
-    Ok(ParsedRecord { timestamp_delta_ms, offset_delta, key, value, headers_count, headers_bytes })
+    Ok(ParsedRecord { timestamp_delta_ms, offset_delta, key, value })
 }
 
 #[inline(always)]

@@ -15,9 +15,8 @@ use std::ops::RangeInclusive;
 
 /// The memory of a decoded header, with the spare room of its list. In a batch, an empty header takes two bytes.
 const DECODED_HEADER_BYTES: usize = 128;
-/// How many headers brokers of level 1 allow a record, and how large they may be together.
-const FIRST_LEVEL_HEADERS_MAX_COUNT: u32 = 1_024;
-const FIRST_LEVEL_HEADERS_BYTES_MAX: u64 = 256 * 1024;
+/// How many headers a record may have, however small the limit on its decompressed size is.
+const HEADERS_FLOOR_COUNT: u32 = 1_024;
 
 /// The limits for a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +30,7 @@ pub struct ValidateOptions {
 impl ValidateOptions {
     fn headers_max_count(&self) -> u32 {
         let count = u32::try_from(self.decompressed_bytes_max / DECODED_HEADER_BYTES).unwrap_or(u32::MAX);
-        count.max(FIRST_LEVEL_HEADERS_MAX_COUNT)
+        count.max(HEADERS_FLOOR_COUNT)
     }
 }
 
@@ -50,7 +49,6 @@ struct CheckedRecords {
     /// The decompressed size.
     size_bytes: u64,
     lacks_key: bool,
-    exceeds_first_level: bool,
     /// Above `latest_ms` while no record has had a timestamp.
     earliest_ms: i64,
     latest_ms: i64,
@@ -85,11 +83,6 @@ impl ValidatedBatch {
     /// From the earliest timestamp of a record to the latest; `None`: no record has one.
     pub fn timestamps_ms(&self) -> Option<RangeInclusive<i64>> {
         Some(self.records.earliest_ms..=self.records.latest_ms).filter(|range| !range.is_empty())
-    }
-
-    /// Whether the batch has larger headers, or a larger window of zstd, than brokers of level 1 can handle.
-    pub fn exceeds_first_level(&self) -> bool {
-        self.records.exceeds_first_level
     }
 
     /// Adds what the broker knows of the way by which the batch has come.
@@ -192,9 +185,7 @@ fn check_records(
     let decompressor = compression
         .decompress(&data, options.decompressed_bytes_max as u64)
         .map_err(|error| decompression_error(&error, compression, 0))?;
-    let mut checked = StreamValidator::new(decompressor, compression).check_all(checker)?;
-    checked.exceeds_first_level |= compression.has_large_window(&data);
-    Ok(checked)
+    StreamValidator::new(decompressor, compression).check_all(checker)
 }
 
 /// The rules for each record of one batch, and what the records so far have shown.
@@ -243,8 +234,6 @@ impl RecordChecker {
         }
         self.next_offset_delta = offset_delta + 1;
         self.checked.lacks_key |= parsed.key.is_none();
-        self.checked.exceeds_first_level |= parsed.headers_count > FIRST_LEVEL_HEADERS_MAX_COUNT
-            || parsed.headers_bytes > FIRST_LEVEL_HEADERS_BYTES_MAX;
         Ok(())
     }
 }

@@ -361,19 +361,17 @@ fn a_header_key_is_checked_as_utf8_across_chunks() {
 }
 
 #[test]
-fn headers_are_limited_by_their_memory_and_large_ones_exceed_the_first_level() {
+fn headers_are_limited_by_their_memory() {
     let (most, bytes_max) = (LIMITS.decompressed_bytes_max / 128, 256 << 10);
     let value = vec![0; bytes_max];
     let too_many = RecordError::TooManyHeaders { max_count: most as u32 };
     // The length of an empty key takes 1 byte, and that of the value 3.
     for (headers, expected) in [
-        (vec![("", None); 1_024], Ok(false)),
-        (vec![("", None); 1_025], Ok(true)),
-        (vec![("", None); most], Ok(true)),
+        (vec![("", None); 1_025], Ok(())),
+        (vec![("", None); most], Ok(())),
         (vec![("", None); most + 1], Err(BatchError::Record { number: 1, error: too_many })),
-        (vec![("", Some(&value[4..])); 1], Ok(false)),
-        (vec![("", Some(&value[3..])); 1], Ok(true)),
-        (vec![("", Some(&value[..bytes_max / 2])); 2], Ok(true)),
+        (vec![("", Some(&value[3..])); 1], Ok(())),
+        (vec![("", Some(&value[..bytes_max / 2])); 2], Ok(())),
     ] {
         for compression in Compression::ALL {
             let mut builder = BatchBuilder::new();
@@ -382,24 +380,24 @@ fn headers_are_limited_by_their_memory_and_large_ones_exceed_the_first_level() {
                 let record = NewRecord { headers, ..NewRecord::default() };
                 builder.push(&record).unwrap();
             }
-            let found = validate(&builder.finish(compression), &LIMITS).map(|it| it.exceeds_first_level());
+            let found = validate(&builder.finish(compression), &LIMITS).map(drop);
             assert_eq!(found, expected, "{compression}, {} headers", headers.len());
         }
     }
 }
 
 #[test]
-fn a_large_zstd_window_exceeds_the_first_level_and_takes_no_more_than_the_cap() {
+fn a_large_zstd_window_takes_no_more_than_the_cap() {
     let key = "k".repeat(100_000);
     let records = headers_of(&key);
-    for (window_log, exceeds) in [(23, false), (24, true), (27, true)] {
+    for window_log in [23, 24, 27] {
         let mut encoder = zstd::stream::Encoder::new(Vec::new(), 1).unwrap();
         encoder.window_log(window_log).unwrap();
         std::io::Write::write_all(&mut encoder, &records[1..]).unwrap();
         // Only the second frame has the window.
         let data = [Compression::Zstd.compress(&records[..1]).unwrap(), encoder.finish().unwrap()].concat();
         let batch = Batch::decode(Forged::compressed(Compression::Zstd, 1, &data).bytes()).unwrap();
-        assert_eq!(validate(&batch, &LIMITS).unwrap().exceeds_first_level(), exceeds);
+        validate(&batch, &LIMITS).unwrap();
         assert_eq!(batch.records(records.len()).unwrap().next().unwrap().unwrap().headers[0].key, key);
         let too_large = BatchError::DecompressedTooLarge { max_bytes: records.len() as u64 - 1 };
         assert_eq!(batch.records(records.len() - 1).err(), Some(too_large));

@@ -1,4 +1,4 @@
-//! The writer's behaviour when the disk is full, and at each cluster level.
+//! The writer's behaviour when the disk is full, and before the first image.
 
 use super::ShardWriter;
 use crate::DiskReserve;
@@ -6,7 +6,7 @@ use mq_engine::{Input, WriteNumber};
 use mq_log::MemDisk;
 use mq_model::image::Image;
 use mq_types::persist::{Membership, NewReplica, ReplicaWrite, TrimPoint, Vote};
-use mq_types::{Body, Entry, Level, QuorumId, ReplicaId, Term};
+use mq_types::{Body, Entry, QuorumId, ReplicaId, Term};
 use std::path::Path;
 
 /// Replica 1 of broker 1.
@@ -98,11 +98,11 @@ fn the_ballast_is_released_before_a_write_waits() {
 }
 
 #[test]
-fn receipts_wait_for_their_level() {
-    for (level, has_receipts) in [(Level::THIRTEENTH, false), (Level::FOURTEENTH, true)] {
+fn receipts_wait_for_the_first_image() {
+    for has_receipts in [false, true] {
         let disk = MemDisk::new();
         let mut writer = writer(&disk);
-        writer.follow(&Image { level, ..Image::default() });
+        writer.follow(&Image { revision: mq_types::Index(has_receipts.into()), ..Image::default() });
         writer.push(WriteNumber(2), large_write(1));
         persist(&mut writer, 100, &mut reserve(&disk, 0));
         assert_eq!(disk.bytes(Path::new("state/0/receipts")).is_ok(), has_receipts);

@@ -28,8 +28,8 @@ use crate::{
     session::confirm,
 };
 
-const OFFSETS_ARE_REUSED: &str = "new records reuse the truncated offsets. From cluster level 3 on, groups are rewound \
-    automatically when the broker starts; below it, seek them back. Rewind each consumer that stores its own offsets";
+const OFFSETS_ARE_REUSED: &str = "new records reuse the truncated offsets. Groups are rewound \
+    automatically when the broker starts. Rewind each consumer that stores its own offsets";
 
 /// Plans the repair, asks for confirmation and repairs, holding the lock of the data directory throughout.
 pub(super) fn run(globals: &Globals, output: Output, args: &LogRepair) -> anyhow::Result<Exit> {

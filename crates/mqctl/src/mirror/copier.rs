@@ -5,11 +5,10 @@ use std::{convert::Infallible, rc::Rc, time::Duration};
 use anyhow::{Context, anyhow, ensure};
 use futures::{StreamExt, stream};
 use mq_client::ClientError;
-use mq_types::Level;
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    GROUP, Partition,
+    Partition,
     progress::{Lag, Progress},
     source::connect,
     topic::{ConfigWatch, Prepared, prepare},
@@ -72,7 +71,6 @@ pub(super) struct Copier<'a> {
     pub(super) progress: Progress<'a>,
     /// Each change begins a pass. The groups are read before the pass finds its end, which a group could otherwise pass.
     pub(super) passes: watch::Sender<Rc<Groups>>,
-    accepts_gaps: bool,
     readers: Semaphore,
     preparations: Semaphore,
     configs_pause: Duration,
@@ -84,23 +82,14 @@ impl<'a> Copier<'a> {
         let selection = if args.topics.is_empty() { Selection::All } else { Selection::Named(names) };
         let kafka = connect(session, args, selection).await?;
         let configs_pause = CONFIGS_PAUSE_MIN.max(CONFIGS_PAUSE_PER_TOPIC * kafka.topics().len() as u32);
-        // Without a name, all topics would be described.
-        let level = session.client.describe_cluster(&[GROUP]).await?.level;
-        let accepts_gaps = Level(level.unsigned_abs()) >= Level::FOURTEENTH;
 
         let progress = Progress::new(session);
-        if !accepts_gaps {
-            progress.warn_once(&format!(
-                "warning: mq is at level {level} and preserves offsets only from level 14 (mqctl cluster raise-level). {RENUMBERING}"
-            ));
-        }
         Ok(Copier {
             session,
             args,
             kafka,
             progress,
             passes: watch::Sender::default(),
-            accepts_gaps,
             readers: Semaphore::new(READERS_MAX_COUNT),
             preparations: Semaphore::new(PREPARATIONS_MAX_COUNT),
             configs_pause,
@@ -134,7 +123,7 @@ impl<'a> Copier<'a> {
     async fn prepare(&self, copy: &mut TopicCopy) -> anyhow::Result<ConfigWatch> {
         let _permit = self.preparations.acquire().await?;
         let Prepared { summary, partitions, config_watch } =
-            prepare(&self.session.client, &self.kafka, &copy.source, self.args, self.accepts_gaps).await?;
+            prepare(&self.session.client, &self.kafka, &copy.source, self.args).await?;
         ensure!(!(self.args.verify && summary.created), "mq has no such topic");
 
         if summary.created {

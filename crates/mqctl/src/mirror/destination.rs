@@ -24,7 +24,7 @@ pub struct Destination {
     pub(super) name: String,
     id: Bytes,
     pub(super) batch_bytes_max: usize,
-    /// Whether the cluster's level allows batches with gaps.
+    /// Only tests turn this off, to make a renumbered copy like those of earlier versions.
     pub(super) accepts_gaps: bool,
     ends: Coalescer<(), i32, Result<i64, ClientError>>,
     /// By group, like `commits`.

@@ -43,7 +43,7 @@ pub(super) fn omissions(args: &Mirror, groups: &Groups, topics: &[TopicCopy]) ->
         Omission::OriginalOffsets,
         line(
             named("the records have other offsets in mq than in Kafka in", renumbered),
-            "raise mq's level to 14 or higher, delete these topics in mq and mirror them again",
+            "delete these topics in mq and mirror them again",
         ),
     );
 

@@ -71,7 +71,6 @@ pub(super) async fn prepare(
     kafka: &Kafka,
     topic: &Topic,
     args: &Mirror,
-    accepts_gaps: bool,
 ) -> anyhow::Result<Prepared> {
     kafka.check_topic(topic)?;
     let dry_run = args.dry_run || args.verify;
@@ -108,7 +107,7 @@ pub(super) async fn prepare(
         &copy.configs,
     )));
     let present_count = copy.partition_count;
-    let destination = Rc::new(Destination::new(client.clone(), copy, accepts_gaps));
+    let destination = Rc::new(Destination::new(client.clone(), copy, true));
     let topic_id = if topic.id == Uuid::ZERO { String::new() } else { TopicId(topic.id.0).to_string() };
     let origin = format!("{}/{topic_id}", kafka.cluster_id());
     let target = |index| Target::new(Rc::clone(&destination), index, origin.clone());

@@ -147,8 +147,8 @@ fn a_log_that_must_not_be_cut_is_left_and_the_directory_stays_unhealthy() {
     damage(&dir.path().join("quorums/0-4294967299/00000000000000000002-1.seg"));
     let ran = mqctl(&["--yes"], dir.path());
     assert!(text(&ran.stdout).contains("  not repaired: it holds the cluster's metadata"), "{ran:?}");
-    let said = "repaired: 1 cut, 1 left as they are\nnew records reuse the truncated offsets. From cluster level 3 \
-                on, groups are rewound automatically when the broker starts; below it, seek them back. Rewind each consumer \
+    let said = "repaired: 1 cut, 1 left as they are\nnew records reuse the truncated offsets. Groups are \
+                rewound automatically when the broker starts. Rewind each consumer \
                 that stores its own offsets\nnot sound: quorum 0 is lost: entries that were on the disk are missing or \
                 corrupt\n";
     assert_eq!((ran.status.code(), text(&ran.stderr)), (Some(10), said));

@@ -9,7 +9,7 @@ use super::{may_pass, pause};
 use crate::config::Config;
 use anyhow::ensure;
 use mq_broker::BrokerSession;
-use mq_broker::access::{APPLIED_FILES, Change};
+use mq_broker::access::Change;
 use mq_broker::api::Error;
 use mq_broker::auth::Hash;
 use mq_management::definitions::{self, ImportOptions};
@@ -127,9 +127,7 @@ impl Declaration {
             next = import.apply_for_a_while(session, next).await?;
             tracing::info!("{}: {next} of {} steps are done", self.name, import.steps_count());
         }
-        if session.image().has(APPLIED_FILES) {
-            session.access().change(Change::NoteAppliedFile(version), false).await?;
-        }
+        session.access().change(Change::NoteAppliedFile(version), false).await?;
         Ok(Outcome::Current)
     }
 

@@ -3,7 +3,6 @@
 use super::declaration::{self, Declaration, Outcome, summary};
 use crate::config::{Config, Declared};
 use anyhow::{Context, anyhow};
-use mq_broker::access::APPLIED_FILES;
 use mq_broker::{Broker, BrokerSession};
 use mq_notation::state_file::{self, StateFile, is_json};
 use mq_state_files::StateOptions;
@@ -74,7 +73,6 @@ async fn read_and_apply(
     is_founding: bool,
 ) -> anyhow::Result<Outcome> {
     let text = read(path)?;
-    session.require_feature(APPLIED_FILES)?;
 
     let mut options = StateOptions::default();
     let command = if is_json(&text) { "definitions import --skip-unsupported" } else { "apply" };

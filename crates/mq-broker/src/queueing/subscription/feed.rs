@@ -4,7 +4,7 @@ use super::{ConsumerLocks, Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_model::config::QueueConfig;
-use mq_model::queues::{Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Pulled, Verdict};
+use mq_model::queues::{Ack, LEASE_MS, Operation, PrefetchChange, Pull, Pulled, Verdict};
 use mq_node::{NO_LEADER, RETRY_PAUSE, jittered};
 use mq_queues::client::consumer::{AckResult, FeedId};
 use mq_queues::client::credit::PULL_BYTES_MAX;
@@ -154,10 +154,7 @@ impl Feed {
     /// Tells the leader a new prefetch in the background. If that fails, the next pull tells it. One request is in flight
     /// at a time, or a client could fill the memory by changing its prefetch.
     pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Arc<Shared>) {
-        if !shared.cancelled.is_cancelled()
-            && shared.session.node().images.current().has(PREFETCH_CHANGES)
-            && !self.is_telling_prefetch.swap(true, Ordering::Relaxed)
-        {
+        if !shared.cancelled.is_cancelled() && !self.is_telling_prefetch.swap(true, Ordering::Relaxed) {
             shared.runtime.spawn(self.send_prefetches(Arc::clone(shared)));
         }
     }

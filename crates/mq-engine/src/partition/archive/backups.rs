@@ -10,7 +10,7 @@ use super::{Archive, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
-use mq_model::archive::{CutAt, LeftOut, Object, Reply, Request, STANDBY, SavedPartition};
+use mq_model::archive::{CutAt, LeftOut, Object, Reply, Request, SavedPartition};
 use mq_types::{Offset, Term};
 
 /// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.
@@ -176,9 +176,7 @@ impl Archive {
             return self.waiting(self.waiting_bytes(log, end, segments), turn);
         }
         let mut hold = self.hold.take().expect("it was found just now");
-        if turn.image.has(STANDBY) {
-            hold.saved.expired_below = self.list.expired_below.min(end).0;
-        }
+        hold.saved.expired_below = self.list.expired_below.min(end).0;
         Ok(self.with_list(log, hold.saved))
     }
 

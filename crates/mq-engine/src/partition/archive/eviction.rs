@@ -98,7 +98,7 @@ impl Archive {
         if is_busy || !turn.admission.sees_archive || self.is_list_lost(log) || status.withholds_state {
             return None;
         }
-        if self.awaits_pin(turn) {
+        if !self.list.is_pinned {
             return None;
         }
 

@@ -8,7 +8,7 @@ use crate::partition::acks::ProposalKind;
 use crate::replica::EntryBuilder;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS};
-use mq_model::archive::{Change, FAILOVER, ListChange, Load, Position, Reply, Request, Seal};
+use mq_model::archive::{Change, ListChange, Load, Position, Reply, Request, Seal};
 use mq_queues::{QueuePatch, QueueState};
 use mq_types::batch::{Batch, ProducerIdentity};
 use mq_types::{Body, Offset, planted};
@@ -40,19 +40,14 @@ fn push_batches(load: Load, builder: &mut EntryBuilder) -> Result<Option<Proposa
 }
 
 /// `None`: the log ends elsewhere.
-fn push_seal(
-    mut seal: Seal,
-    log: &LocalLog<'_>,
-    builder: &mut EntryBuilder,
-    turn: &Turn,
-) -> Option<ProposalKind> {
+fn push_seal(mut seal: Seal, log: &LocalLog<'_>, builder: &mut EntryBuilder) -> Option<ProposalKind> {
     if builder.next_offset().0 != seal.end_offset {
         return None;
     }
     let offset = Offset(seal.log_start.min(seal.end_offset));
     // With an entry in flight, the leader does not know the state to which the seal will be applied.
     let knows_state = log.queues.is_complete() && log.queues.index().next() == builder.next_index();
-    if seal.step > 0 && knows_state && turn.image.has(FAILOVER) {
+    if seal.step > 0 && knows_state {
         shorten(&mut seal, log.queues, offset);
     }
     push_log_start(offset, builder);
@@ -143,7 +138,7 @@ pub(crate) fn build_load(
             return Ok(Built::Answered(Reply::Position(position(log, builder.next_offset(), lacks_room))));
         }
         Request::Load(load) => push_batches(load, builder)?,
-        Request::Seal(seal) => push_seal(seal, log, builder, turn),
+        Request::Seal(seal) => push_seal(seal, log, builder),
         Request::Trim(offset) => {
             push_log_start(Offset(offset).min(log.high_watermark), builder);
             Some(ProposalKind::ListChanged)

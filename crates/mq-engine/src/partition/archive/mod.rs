@@ -19,7 +19,7 @@ use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
-use mq_model::archive::{ArchiveView, PINS, Reply, Request};
+use mq_model::archive::{ArchiveView, Reply, Request};
 use mq_queues::QueueState;
 use mq_types::Offset;
 use std::sync::Arc;
@@ -114,11 +114,6 @@ impl Archive {
     /// Whether replicas may evict for the list, so that it must not be emptied. This broker's metadata may be stale.
     fn is_tiered(&self, log: &LocalLog<'_>) -> bool {
         self.list.is_pinned || log.topic.is_some_and(|topic| topic.config.tiering.is_some())
-    }
-
-    /// Whether the list is yet to be pinned before anything is evicted.
-    fn awaits_pin(&self, turn: &Turn) -> bool {
-        turn.image.has(PINS) && !self.list.is_pinned
     }
 
     /// Below this offset, the log of this replica does not have the partition's records.

@@ -15,7 +15,7 @@ use super::uploads::Uploader;
 use super::{Archive, Compacting, LocalLog, ObjectList};
 use crate::segments::Segments;
 use crate::turn::Turn;
-use mq_model::archive::{Object, ObjectName, STANDBY};
+use mq_model::archive::{Object, ObjectName};
 use mq_types::{Offset, planted};
 use std::ops::Range;
 
@@ -234,7 +234,7 @@ impl Archive {
             return if turn.image.catalog.is_open() { Offset(0) } else { Offset::MAX };
         };
         let clean_end = uploader.outdated.clean_end;
-        let is_recorded = turn.image.has(STANDBY) && log.topic.is_some_and(|topic| topic.is_archived);
+        let is_recorded = log.topic.is_some_and(|topic| topic.is_archived);
         if is_recorded { self.list.expired_below.min(clean_end) } else { clean_end }
     }
 }

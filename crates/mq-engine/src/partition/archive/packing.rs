@@ -6,7 +6,7 @@
 
 use super::{LocalLog, ObjectList};
 use crate::turn::Turn;
-use mq_model::archive::{Object, PACKS};
+use mq_model::archive::Object;
 use mq_types::Offset;
 
 /// The longest interval between scheduled backups at which objects are packed, in ms. With a longer one, requests cost little,
@@ -20,7 +20,7 @@ const LISTED_BACKUPS_COUNT_MAX: u64 = 64;
 pub(super) fn backup(log: &LocalLog<'_>, turn: &Turn) -> Option<u64> {
     let catalog = &turn.image.catalog;
     let is_frequent = catalog.is_scheduled() && catalog.schedule.every_ms <= INTERVAL_MS_MAX;
-    let may_pack = turn.image.has(PACKS) && is_frequent && !is_compacted(log);
+    let may_pack = is_frequent && !is_compacted(log);
     may_pack.then_some(catalog.attempt.number)
 }
 

@@ -12,9 +12,7 @@ use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_controller::{ClusterCommand, Command};
-use mq_model::archive::{
-    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, STANDBY, Upload,
-};
+use mq_model::archive::{Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, Upload};
 use mq_model::controller::ArchiveAction;
 use mq_model::image::ReportedHealth;
 use mq_types::{Backoff, Body, Index, Offset, planted};
@@ -244,10 +242,8 @@ impl Archive {
             let plan = match self.plan_repair(log, &mut uploader, segments, turn) {
                 Some(plan) => plan,
                 None if self.is_list_needless(log, turn) => Plan::Clear,
-                None if is_current && self.is_pin_due(log, turn) => Plan::Pin,
-                None if expired_below > self.list.expired_below && turn.image.has(STANDBY) => {
-                    Plan::Expire(expired_below)
-                }
+                None if is_current && self.is_pin_due(log) => Plan::Pin,
+                None if expired_below > self.list.expired_below => Plan::Expire(expired_below),
                 None if is_wanted => self.plan_next(log, topic, uploader.early.end, segments, turn),
                 None => Plan::Rest,
             };
@@ -304,15 +300,14 @@ impl Archive {
     }
 
     /// Whether no backup is kept or coming. The list would then keep a second copy of the log in the store for nothing.
-    /// Without pins it stays, since a follower may know of tiering before this leader does.
     fn is_list_needless(&self, log: &LocalLog<'_>, turn: &Turn) -> bool {
         let catalog = &turn.image.catalog;
         let is_in_use = self.is_tiered(log) || catalog.expects_backup() || self.is_held(turn);
-        !self.list.is_empty() && !is_in_use && catalog.last_backup().is_none() && turn.image.has(PINS)
+        !self.list.is_empty() && !is_in_use && catalog.last_backup().is_none()
     }
 
-    fn is_pin_due(&self, log: &LocalLog<'_>, turn: &Turn) -> bool {
-        self.is_tiered(log) && self.awaits_pin(turn) && !self.list.finals.is_empty()
+    fn is_pin_due(&self, log: &LocalLog<'_>) -> bool {
+        self.is_tiered(log) && !self.list.is_pinned && !self.list.finals.is_empty()
     }
 
     fn plan_next(

@@ -4,7 +4,7 @@ use super::Producers;
 use super::table::PRODUCER_BYTES;
 use crate::turn::Turn;
 use mq_model::api::Error;
-use mq_model::pressure::{SHARED_PRESSURE, StateBytes, StateKind};
+use mq_model::pressure::{StateBytes, StateKind};
 use mq_types::batch::ValidatedBatch;
 use mq_types::outcomes::AbortedRange;
 use mq_types::{Offset, QuorumId};
@@ -40,9 +40,7 @@ impl Producers {
             return Ok(());
         }
 
-        // Below the level at which idle producers are forgotten, a refusal could last for days.
         if let Err(refusal) = turn.check_may_grow(quorum, StateKind::Producers)
-            && turn.image.has(SHARED_PRESSURE)
             && self.table.size_bytes() >= RESERVED_PRODUCERS_BYTES
             && self.table.get(producer.id).is_none()
             && !self.in_flight.has_any(producer.id)

@@ -10,7 +10,7 @@
 //!    so recovery could not rebuild the producer table from it.
 
 use super::fillers::{LogBegin, fillers};
-use super::{HEALING, Healing, HealingTurn, Order};
+use super::{Healing, HealingTurn, Order};
 use crate::partition::Partition;
 use crate::replica::core::Core;
 use crate::replica::desired_members::all_members;
@@ -41,7 +41,7 @@ impl Healing {
     /// Begins the task's search.
     pub(super) fn begin_search(&mut self, hole: Hole, context: &mut HealingTurn<'_>) {
         let mut unasked = self.sources(context.core);
-        let is_undecided = !unasked.is_empty() && !context.turn.image.has(HEALING);
+        let is_undecided = !unasked.is_empty() && !context.turn.image.is_known();
         if is_undecided {
             unasked.clear();
         }

@@ -19,7 +19,6 @@ pub(super) struct Network {
     raft_messages_count: usize,
     /// The kinds of all Raft messages.
     kinds: Vec<MessageKind>,
-    pulses_count: usize,
 }
 
 impl Cluster {
@@ -35,7 +34,6 @@ impl Cluster {
         }
         if let PeerMessage::Pulse(pulse) = &mut message {
             *pulse = Pulse { shard: ShardId(0), shards: 1, ..*pulse }; // only one shard gets ticks here
-            self.network.pulses_count += 1;
         } else {
             self.network.raft_messages_count += 1;
         }
@@ -71,7 +69,7 @@ impl Cluster {
 
 fn asleep() -> Cluster {
     let mut cluster = elected();
-    cluster.image.level = Level::FOURTH;
+    cluster.image.level = Level::OLDEST_SERVED;
     cluster.publish_image();
     cluster.produce(0, 3, Acks::Majority);
     cluster.pass(2_000);
@@ -83,7 +81,7 @@ fn asleep() -> Cluster {
 /// So many sleeping partitions besides that of `QUORUM`.
 pub(super) fn many_asleep(count: u32) -> Cluster {
     let mut cluster = Cluster::start();
-    cluster.image.level = Level::FOURTH;
+    cluster.image.level = Level::OLDEST_SERVED;
     let partitions = &mut only_topic(&mut cluster.image).partitions;
     for number in 1..=count {
         let quorum = QuorumId(QUORUM.0 + 2 * u64::from(number));
@@ -99,15 +97,6 @@ pub(super) fn many_asleep(count: u32) -> Cluster {
     cluster.publish_image();
     cluster.pass(6_000);
     cluster
-}
-
-#[test]
-fn nothing_sleeps_and_no_pulse_is_sent_below_the_level() {
-    let mut cluster = elected();
-    cluster.image.level = Level::THIRD;
-    cluster.publish_image();
-    cluster.pass(10_000);
-    assert_eq!((cluster.sleeping_counts(), cluster.network.pulses_count), ([0; 3], 0));
 }
 
 #[test]

@@ -51,14 +51,6 @@ fn the_partitions_of_a_killed_leader_are_spread_without_a_tick() {
 }
 
 #[test]
-fn below_level_15_followers_campaign_in_the_order_that_older_brokers_expect() {
-    let mut cluster = many_asleep(PARTITIONS_COUNT - 1);
-    cluster.kill(0);
-    cluster.settle();
-    assert_eq!(inherited_counts(&cluster), [PARTITIONS_COUNT as usize, 0]);
-}
-
-#[test]
 fn the_partitions_of_a_stopping_leader_are_spread_without_a_tick() {
     for is_active in [false, true] {
         let mut cluster = cluster(is_active);

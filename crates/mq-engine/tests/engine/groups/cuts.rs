@@ -1,14 +1,14 @@
 //! What a coordinator does when a log was cut, and how the transactions end that a cut has left open.
 
 use super::{Groups, classic, partition, positions, *};
-use mq_groups::{Options, orphan_outcome_in_group, orphan_outcome_in_partition};
+use mq_groups::{orphan_outcome_in_group, orphan_outcome_in_partition};
 use mq_model::controller;
 use mq_model::groups::{
     Action, Commit, End, Enlist, Init, Marker, Participants, Producer, StageOffsets, TransactionDescription,
     TransactionInfo, TransactionPhase,
 };
 use mq_model::image::Cut;
-use mq_types::{ErrorReason, Level, Offset, QuorumId};
+use mq_types::{ErrorReason, Offset, QuorumId};
 
 /// Reports a cut of partition 0 of "a".
 fn cut_at(next_offset: u64) -> controller::Request {
@@ -98,13 +98,6 @@ fn an_open_transaction_cannot_be_committed_if_one_of_its_partitions_was_cut() {
         let ended = groups.call(Action::End(End { producer, is_commit: true, successor: None }).on("job"));
         assert_eq!(ended.is_ok(), can_commit, "{ended:?}");
     }
-}
-
-#[test]
-fn no_cut_is_recorded_below_level_3() {
-    let mut groups = Groups::start_at(Level::SECOND, 1, Options::default());
-    let refusal = groups.cluster.control(&cut_at(5)).expect_err("older brokers could not read it");
-    assert!(format!("{refusal:?}").contains("needs level 3"), "{refusal:?}");
 }
 
 const PRODUCER: Producer = Producer { id: 1, epoch: 0 };

@@ -135,7 +135,7 @@ fn a_leader_with_older_metadata_neither_revokes_nor_drops_what_it_does_not_know(
 }
 
 #[test]
-fn a_leader_without_metadata_lets_no_numbered_stream_join() {
+fn a_leader_without_metadata_lets_no_earlier_stream_join() {
     let numbered = |session_number| Heartbeat {
         session: session_number,
         profile: Profile { session_number, ..Profile::default() },
@@ -147,7 +147,7 @@ fn a_leader_without_metadata_lets_no_numbered_stream_join() {
     groups.cluster.uninformed.extend(0..3);
     (0..3).for_each(|at| groups.cluster.restart(at, |_| {}));
     groups.pass(5_000);
-    assert_eq!(groups.send(numbered(1)), "NO_LEADER");
+    assert_eq!(groups.send(numbered(1)), "FENCED_EPOCH");
 }
 
 #[test]

@@ -73,12 +73,6 @@ impl Groups {
 }
 
 #[test]
-fn keys_wait_for_their_level() {
-    let mut groups = Groups::start_at(Level::TENTH, 1, Options::default());
-    assert_eq!(groups.refusal(claim(1)), ErrorReason::InvalidRequest);
-}
-
-#[test]
 fn a_key_lasts_for_its_window_over_a_restart_and_not_much_longer() {
     let mut groups = Groups::with_keys(1 << 20);
     groups.ok(claim(1));
@@ -176,35 +170,14 @@ fn joined_claims_take_the_producers_that_their_request_settles_and_fail_alone() 
 }
 
 #[test]
-fn a_joined_request_waits_for_its_level_and_cannot_commit_or_bring_a_producer() {
+fn a_joined_request_cannot_commit_or_bring_a_producer() {
     let request = |settles, claims| Action::Keys(KeyRequests { settles, claims }).on("");
-    let mut groups = Groups::start_at(Level::FOURTEENTH, 1, Options::default());
-    assert_eq!(groups.refusal(request(Vec::new(), vec![joinable(1)])), ErrorReason::InvalidRequest);
 
     let mut groups = Groups::with_keys(1 << 20);
     let commit = Settle { settlement: Settlement::Commit.into(), ..Settle::default() };
     let with_producer = Claim { producer_id: Some(1), ..joinable(1) };
     for request in [request(vec![commit], Vec::new()), request(Vec::new(), vec![with_producer])] {
         assert_eq!(groups.refusal(request), ErrorReason::Internal);
-    }
-}
-
-#[test]
-fn keys_from_before_level_15_and_packed_keys_survive_a_snapshot() {
-    let options = Options { snapshot_interval_bytes: 1, ..Options::default() };
-    let mut groups = Groups::start_at(Level::FOURTEENTH, 1, options);
-    groups.ok(claim(1));
-    groups.ok(settle(1, Settlement::Stored));
-    groups.ok(claim(2));
-
-    let raise = controller::Request::RaiseLevel { level: None, validate_only: false };
-    groups.cluster.control(&raise).expect("the broker supports it");
-    groups.ok(settle(2, Settlement::Stored));
-    (3..30).for_each(|number| drop(groups.ok(claim(number))));
-
-    groups.restart(0);
-    for call in groups.joined(&[], vec![joinable(1), joinable(2)]) {
-        assert_eq!(call.map(|call| (call.is_complete, call.plan)), Some((true, plan(Some(5)))));
     }
 }
 

@@ -5,7 +5,7 @@ use mq_engine::Input;
 use mq_groups::Options;
 use mq_model::api::Error;
 use mq_model::groups::{Heartbeat, HeartbeatReply, Profile, RemoveMember, Reply, Request};
-use mq_types::{ErrorReason, Level};
+use mq_types::ErrorReason;
 
 #[test]
 fn a_partition_moves_only_when_it_is_released_and_its_successor_learns_of_it_at_once() {
@@ -141,9 +141,6 @@ fn a_late_join_with_a_lower_number_fences_nobody() {
     assert_eq!(groups.send(numbered(7, 1)), "FENCED_EPOCH");
     assert_eq!(groups.send(Heartbeat { session: 8, ..beat("x", 3, &[0, 1]) }), "3");
     assert_eq!([groups.send(numbered(9, 3)), groups.send(numbered(10, 0))], ["4: a0 a1", "5: a0 a1"]);
-
-    let mut groups = Groups::start_at(Level::FIRST, 1, Options::default()).with_x();
-    assert_eq!([groups.send(numbered(8, 2)), groups.send(numbered(7, 1))], ["3: a0 a1", "4: a0 a1"]);
 }
 
 #[test]
@@ -211,28 +208,24 @@ fn members_that_keep_joining_delay_a_rebalance_for_600_ms_at_most() {
 }
 
 #[test]
-fn progress_restarts_the_rebalance_timeout_from_level_14() {
-    for (level, expected) in [(Level::THIRTEENTH, "UNKNOWN_MEMBER"), (Level::FOURTEENTH, "4: a0 -a1")] {
-        let options = Options { rebalance_timeout_ms: 2_000, ..Options::default() };
-        let mut groups = Groups::start_at(level, 1, options).with_y_waiting();
-        groups.pass(2_000);
-        assert_eq!(groups.send(Heartbeat { has_progressed: true, ..beat("x", 4, &[0, 1]) }), "4: a0 -a1");
-        groups.pass(2_000);
-        assert_eq!(groups.send(beat("x", 4, &[0, 1])), expected);
+fn progress_restarts_the_rebalance_timeout() {
+    let options = Options { rebalance_timeout_ms: 2_000, ..Options::default() };
+    let mut groups = Groups::start(1, options).with_y_waiting();
+    groups.pass(2_000);
+    assert_eq!(groups.send(Heartbeat { has_progressed: true, ..beat("x", 4, &[0, 1]) }), "4: a0 -a1");
+    groups.pass(2_000);
+    assert_eq!(groups.send(beat("x", 4, &[0, 1])), "4: a0 -a1");
 
-        groups.pass(1_000);
-        let error = groups.call(Request::Heartbeat(beat("x", 4, &[0, 1]))).unwrap_err();
-        assert!(error.is_rebalance_timeout(), "{error}");
-    }
+    groups.pass(1_000);
+    let error = groups.call(Request::Heartbeat(beat("x", 4, &[0, 1]))).unwrap_err();
+    assert!(error.is_rebalance_timeout(), "{error}");
 }
 
 #[test]
-fn a_resuming_join_adds_no_member_from_level_14() {
-    for (level, is_refused) in [(Level::THIRTEENTH, false), (Level::FOURTEENTH, true)] {
-        let mut groups = Groups::start_at(level, 1, Options::default()).with_y_waiting();
-        let resume = |member| Heartbeat { is_resuming: true, ..join(member) };
-        assert_eq!(groups.send(resume("x")), "4: a0 -a1");
-        assert_eq!(groups.send(resume("z")) == "UNKNOWN_MEMBER", is_refused);
-        assert_eq!(groups.describe().members.len(), if is_refused { 2 } else { 3 });
-    }
+fn a_resuming_join_adds_no_member() {
+    let mut groups = Groups::single().with_y_waiting();
+    let resume = |member| Heartbeat { is_resuming: true, ..join(member) };
+    assert_eq!(groups.send(resume("x")), "4: a0 -a1");
+    assert_eq!(groups.send(resume("z")), "UNKNOWN_MEMBER");
+    assert_eq!(groups.describe().members.len(), 2);
 }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use mq_groups::Options;
 use mq_kafka_wire::consumer_protocol::{self, Assignment};
 use mq_model::groups::{GroupKind, Join, MemberAssignment, Reply, Request, SyncAssignment};
-use mq_types::Level;
 
 fn of_a(partitions: &[i32]) -> Vec<consumer_protocol::TopicPartition> {
     vec![consumer_protocol::TopicPartition { topic: "a".to_owned(), partitions: partitions.to_vec() }]
@@ -191,11 +190,4 @@ fn a_restart_finds_the_guests_in_the_log_and_in_a_snapshot() {
         assert_eq!([groups.holders(), groups.says(alive("c", 1))], ["c: a0 -a1, x:", REBALANCING]);
         assert_eq!(groups.synced("c", 1), [0, 1]);
     }
-}
-
-#[test]
-fn at_the_first_level_a_group_with_members_keeps_its_protocol() {
-    let at_first_level = || Groups::start_at(Level::FIRST, 1, Options::default());
-    assert_eq!(at_first_level().with_classic("c", &[], &[0, 1]).send(join("x")), "GROUP_KIND_MISMATCH");
-    assert_eq!(at_first_level().with_x().says(owning("c", &[])), "GROUP_KIND_MISMATCH");
 }

@@ -4,13 +4,13 @@ use super::{Groups, QUORUM, join, *};
 use mq_engine::Event;
 use mq_groups::Options;
 use mq_model::groups::{Action, Commit, Delete, Heartbeat, Init, PartitionOffset, Request};
-use mq_types::{ErrorReason, Level};
+use mq_types::ErrorReason;
 
 const STATE_BYTES: usize = 200_000;
 
-fn small(level: Level, snapshot_interval_bytes: usize) -> Groups {
+fn small(snapshot_interval_bytes: usize) -> Groups {
     let options = Options { state_bytes_max: STATE_BYTES, snapshot_interval_bytes, ..Options::default() };
-    Groups::start_at(level, 1, options)
+    Groups::start(1, options)
 }
 
 fn new_group(name: &str) -> Request {
@@ -44,7 +44,7 @@ fn one_user_leaves_room_for_others_also_after_a_restart() {
     type NewRequest = fn(&str) -> Request;
     let kinds: [(usize, NewRequest); 3] = [(1 << 20, new_group), (1, new_group), (1, new_id)];
     for (snapshot_interval_bytes, request) in kinds {
-        let mut groups = small(Level::THIRD, snapshot_interval_bytes);
+        let mut groups = small(snapshot_interval_bytes);
         let (count, refusal) = groups.fill("eve", request);
         assert!(count > 20 && refusal.contains("user \"eve\" may add"), "after {count}: {refusal}");
         groups.restart(0);
@@ -58,7 +58,7 @@ fn one_user_leaves_room_for_others_also_after_a_restart() {
 
 #[test]
 fn a_warning_names_the_user_until_groups_are_deleted_and_refusals_are_logged_once() {
-    let mut groups = small(Level::THIRD, 1 << 20);
+    let mut groups = small(1 << 20);
     let (count, _) = groups.fill("eve", new_group);
     groups.refusal(new_group("another"));
     groups.pass(2_000);
@@ -76,7 +76,7 @@ fn a_warning_names_the_user_until_groups_are_deleted_and_refusals_are_logged_onc
 
 #[test]
 fn assignments_do_not_take_what_is_kept_for_others() {
-    let mut groups = small(Level::THIRD, 1 << 20);
+    let mut groups = small(1 << 20);
     groups.create_topic("b", 2, 20);
     groups.user = "eve";
     for at in 0..25 {
@@ -100,12 +100,4 @@ fn one_user_gets_nine_tenths_of_the_transactional_ids() {
     assert_eq!(groups.refusal(new_id("another")), ErrorReason::Overloaded);
     groups.user = "bob";
     groups.ok(new_id("another"));
-}
-
-#[test]
-fn below_the_third_level_nobody_is_charged() {
-    let mut groups = small(Level::SECOND, 1 << 20);
-    let (_, refusal) = groups.fill("eve", new_group);
-    assert!(refusal.contains("the groups of its coordinator take"), "{refusal}");
-    assert_eq!(groups.fill("bob", new_group).0, 0);
 }

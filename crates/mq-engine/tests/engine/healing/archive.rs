@@ -14,16 +14,16 @@ use mq_model::image::Restore;
 use mq_types::batch::{
     BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, validate_in,
 };
-use mq_types::{Batch, BrokerId, Compression, Level, Levels, Offset};
+use mq_types::{Batch, BrokerId, Compression, Offset};
 
 impl Scene {
     /// A partition with ten records, in a cluster that has an archive.
     fn with_archive() -> Scene {
-        Scene::with_archive_at(Levels::SUPPORTED.newest, &[])
+        Scene::with_archived(&[])
     }
 
-    fn with_archive_at(level: Level, configs: &[(&str, &str)]) -> Scene {
-        let mut scene = Scene::with(level, configs);
+    fn with_archived(configs: &[(&str, &str)]) -> Scene {
+        let mut scene = Scene::with(configs);
         scene.change_archive(ArchiveAction::Open(()));
         (0..3).for_each(|at| scene.report(at, Input::ArchiveSeen { is_seen: true }));
         scene
@@ -85,7 +85,7 @@ impl Scene {
 
     /// A partition into which a restore has loaded these batches.
     fn restored(batches: &[Batch]) -> Scene {
-        let mut scene = Scene::with(Levels::SUPPORTED.newest, &[]);
+        let mut scene = Scene::with(&[]);
         let saved = scene.cluster.image();
         let topic = saved.topic("a").expect("the scene has it");
         let restore = Restore {
@@ -291,38 +291,21 @@ fn a_follower_does_not_evict_while_its_leader_may_still_empty_the_list() {
 }
 
 #[test]
-fn an_existing_topic_is_tiered_only_at_a_level_where_a_stale_leader_keeps_its_list() {
-    for level in [Level::SEVENTH, Level::EIGHTH] {
-        let mut scene = Scene::with_archive_at(level, &[]);
-        let refusal = scene.ask_for_tiering(1 << 30).expect_err("lists cannot be pinned").to_string();
-        assert!(refusal.contains("existing topic needs level 9"), "{refusal}");
-
-        let raise = controller::Request::RaiseLevel { level: Some(Level::NINTH), validate_only: false };
-        scene.cluster.control(&raise).expect("all brokers support the level");
-        let [leader, follower, stale] = scene.roles();
-        scene.seal_segments(&[leader], 1);
-        scene.cluster.uninformed.insert(stale);
-        scene.cluster.pass(10_000);
-        scene.enable_tiering(1 << 30);
-        scene.evict(follower);
-        assert_eq!(scene.archive(follower).evicted_below, Offset(10));
-
-        let to = Some(BrokerId(stale as u32 + 1));
-        scene.ask_leader(Request::TransferLeader { quorum: scene.quorum, to, validate_only: false });
-        assert_eq!(scene.roles()[0], stale);
-        scene.distrust_first_object();
-        assert_eq!(scene.listed(follower), [(0, 10)]);
-    }
-}
-
-#[test]
-fn a_topic_that_was_created_as_a_tiered_one_is_altered_and_evicts_without_pins() {
-    let mut scene = Scene::with_archive_at(Level::SEVENTH, &[("remote.storage.enable", "true")]);
-    scene.enable_tiering(1 << 30);
-    let [leader, follower, _] = scene.roles();
+fn a_stale_leader_keeps_the_list_of_a_topic_that_has_become_tiered() {
+    let mut scene = Scene::with_archive();
+    let [leader, follower, stale] = scene.roles();
     scene.seal_segments(&[leader], 1);
+    scene.cluster.uninformed.insert(stale);
+    scene.cluster.pass(10_000);
+    scene.enable_tiering(1 << 30);
     scene.evict(follower);
     assert_eq!(scene.archive(follower).evicted_below, Offset(10));
+
+    let to = Some(BrokerId(stale as u32 + 1));
+    scene.ask_leader(Request::TransferLeader { quorum: scene.quorum, to, validate_only: false });
+    assert_eq!(scene.roles()[0], stale);
+    scene.distrust_first_object();
+    assert_eq!(scene.listed(follower), [(0, 10)]);
 }
 
 #[test]

@@ -5,7 +5,6 @@ use mq_model::queues::{
     Ack, Acknowledge, DiscardCause, DiscardRecords, Discards, OffsetRange, Offsets, Operation, Reply,
     TTL_HEADER, Token, Verdict,
 };
-use mq_types::Level;
 
 fn discards(queue: &mut Queue) -> (u64, [u64; 8]) {
     let totals = queue.summary().totals;
@@ -53,8 +52,8 @@ fn what_a_broker_has_discarded_is_added_and_changes_no_record() {
 }
 
 /// A queue that has discarded four rejected records, and their tokens.
-fn after_rejections(level: Level) -> (Queue, Vec<Token>) {
-    let mut queue = Queue::at_level(level, &[("dead.letters", "discard")]);
+fn after_rejections() -> (Queue, Vec<Token>) {
+    let mut queue = Queue::with(&[("dead.letters", "discard")]);
     queue.send(&[PLAIN; 4]);
     let tokens = queue.pull(4);
     queue.ack(Verdict::Reject, &[&tokens[..], &tokens[..]].concat());
@@ -69,30 +68,23 @@ fn redrive(queue: &mut Queue, offsets: &[u64]) -> Vec<u64> {
 }
 
 #[test]
-fn discards_outlast_their_leader_from_level_14() {
-    for (level, counts, restored) in
-        [(Level::THIRTEENTH, [0, 0], vec![]), (Level::FOURTEENTH, [4, 3], vec![1, 2, 3])]
-    {
-        let (mut queue, _) = after_rejections(level);
-        for _ in 0..3 {
-            queue.ask(Operation::CountDiscards(Discards { cause: DiscardCause::Refused.into(), count: 1 }));
-        }
-        queue.broker.settle();
-        queue.delete_before(1);
-
-        let mut queue = queue.restarted();
-        let summary = queue.summary();
-        assert_eq!(
-            [DiscardCause::Rejected, DiscardCause::Refused].map(|it| summary.discarded_for(it)),
-            counts
-        );
-        assert_eq!(redrive(&mut queue, &[]), restored);
+fn discards_outlast_their_leader() {
+    let (mut queue, _) = after_rejections();
+    for _ in 0..3 {
+        queue.ask(Operation::CountDiscards(Discards { cause: DiscardCause::Refused.into(), count: 1 }));
     }
+    queue.broker.settle();
+    queue.delete_before(1);
+
+    let mut queue = queue.restarted();
+    let summary = queue.summary();
+    assert_eq!([DiscardCause::Rejected, DiscardCause::Refused].map(|it| summary.discarded_for(it)), [4, 3]);
+    assert_eq!(redrive(&mut queue, &[]), [1, 2, 3]);
 }
 
 #[test]
 fn a_redrive_brings_back_no_discard_that_was_deleted_accepted_cancelled_or_redriven() {
-    let (mut queue, tokens) = after_rejections(Level::FOURTEENTH);
+    let (mut queue, tokens) = after_rejections();
     queue.delete_before(1);
     queue.ack(Verdict::Accept, &tokens[1..2]);
     queue.call(Operation::Settle(Offsets { offsets: vec![2] })).unwrap();
@@ -121,7 +113,7 @@ fn only_the_most_recent_dead_letters_without_a_route_are_remembered() {
 fn a_drained_log_keeps_its_newest_segment_for_a_discard_by_delivery_limit() {
     for (verdict, restored) in [(Verdict::Reject, vec![]), (Verdict::Release, vec![0])] {
         let configs = [("dead.letters", "discard"), ("attempts.max", "1")];
-        let mut queue = Queue::on_topic(Level::FOURTEENTH, &[("cleanup.policy", "acked")], &configs);
+        let mut queue = Queue::on_topic(&[("cleanup.policy", "acked")], &configs);
         queue.send(&[PLAIN]);
         let tokens = queue.pull(1);
         queue.ack(verdict, &tokens);

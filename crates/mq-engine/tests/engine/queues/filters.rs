@@ -1,11 +1,7 @@
-//! What a filter keeps, who may replace it, what a commit withstands, and what waits for level 6.
+//! What a filter keeps, who may replace it, and what a commit withstands.
 
 use super::{PLAIN, Queue};
-use bytes::Bytes;
-use mq_model::access::{AccessKey, Change, CreateKey};
-use mq_model::controller::{AddCompanion, Configure, QueueAction, QueueChange, Request};
 use mq_model::queues::{DELIVER_AT_HEADER, Operation, Resolve};
-use mq_types::Level;
 use mq_types::batch::NewRecord;
 
 impl Queue {
@@ -101,48 +97,6 @@ fn a_commit_after_a_rollback_is_refused() {
     let mut resolve = |is_commit| queue.call(Operation::Resolve(Resolve { offset: 0, is_commit }));
     assert!(resolve(false).is_ok() && resolve(false).is_ok());
     assert!(resolve(true).unwrap_err().to_string().contains("rolled back"));
-}
-
-#[test]
-fn what_an_older_leader_would_misread_waits_for_level_8() {
-    let mut queue = Queue::at_level(Level::SEVENTH, &[("filter", "a = 1")]);
-    let topic_id = Bytes::copy_from_slice(&queue.broker.image.names["a"].0);
-    for (key, value) in [("filter", "a = b"), ("key.order", "except-amqp")] {
-        let set = [(key.to_owned(), value.to_owned())].into();
-        let configure = Configure { topic_id: topic_id.clone(), set, ..Configure::default() };
-        let action = Some(QueueAction::Configure(configure));
-        let change =
-            QueueChange { name: "q".to_owned(), host: String::new(), action, needs_created_host: false };
-        let refusal = queue.broker.control(Request::ChangeQueues(change)).unwrap_err().to_string();
-        assert!(refusal.contains("level 8"), "{refusal}");
-    }
-}
-
-#[test]
-fn filters_half_messages_and_access_keys_wait_for_their_level() {
-    let mut queue = Queue::at_level(Level::FIFTH, &[]);
-    let topic_id = Bytes::copy_from_slice(&queue.broker.image.names["a"].0);
-    let change = |action| {
-        Request::ChangeQueues(QueueChange {
-            name: "q".to_owned(),
-            host: String::new(),
-            action: Some(action),
-            needs_created_host: false,
-        })
-    };
-    let set = [("filter".to_owned(), "a = 1".to_owned())].into();
-    let key = AccessKey { id: "id".to_owned(), secret: "a secret".to_owned(), created_at_ms: 0 };
-    for request in [
-        change(QueueAction::Configure(Configure { topic_id: topic_id.clone(), set, ..Configure::default() })),
-        change(QueueAction::AddCompanion(AddCompanion { topic_id, ..AddCompanion::default() })),
-        Request::ChangeAccess {
-            change: Change::CreateKey(CreateKey { user: "ada".to_owned(), key }.into()),
-            validate_only: false,
-        },
-    ] {
-        let refusal = queue.broker.control(request).unwrap_err().to_string();
-        assert!(refusal.contains("level 6"), "{refusal}");
-    }
 }
 
 #[test]

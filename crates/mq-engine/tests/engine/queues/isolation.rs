@@ -6,7 +6,6 @@ use mq_model::queues::{Ack, Cause, ConsumerId, Delivery, Offsets, Operation, Pul
 use mq_queues::ISOLATION_MS;
 use mq_queues::client::consumer::{Consumer, FeedId};
 use mq_queues::client::credit::Credit;
-use mq_types::Level;
 use std::collections::VecDeque;
 
 const POISON: u64 = 3;
@@ -17,8 +16,8 @@ fn has_poison(tokens: &[Token]) -> bool {
 
 impl Queue {
     /// A queue whose locks expire after 100 ms, and whose records then come again at once.
-    fn with_short_locks(level: Level, attempts_max: &str, dead_letters: &str) -> Queue {
-        let mut queue = Queue::at_level(level, &[("backoff.ms", "0"), ("lock.ms", "100")]);
+    fn with_short_locks(attempts_max: &str, dead_letters: &str) -> Queue {
+        let mut queue = Queue::with(&[("backoff.ms", "0"), ("lock.ms", "100")]);
         queue.configure(&[("attempts.max", attempts_max), ("dead.letters", dead_letters)]);
         queue
     }
@@ -198,7 +197,7 @@ fn a_last_attempt_does_not_join_earlier_records() {
 
 #[test]
 fn a_batch_whose_only_attempt_expires_comes_again_record_by_record() {
-    let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "1", "keep");
+    let mut queue = Queue::with_short_locks("1", "keep");
     queue.send(&[PLAIN; 2]);
     for expected in [vec![0, 1], vec![0]] {
         assert_eq!(queue.pull_all(), expected);
@@ -209,17 +208,15 @@ fn a_batch_whose_only_attempt_expires_comes_again_record_by_record() {
 }
 
 #[test]
-fn failures_in_a_batch_do_not_count_from_level_14() {
-    for (level, expected) in [(Level::THIRTEENTH, [3, 2, 1]), (Level::FOURTEENTH, [3, 3, 3])] {
-        for dead_letters in ["keep", "discard"] {
-            let left = [0, 1, 2].map(|shared_count| {
-                let mut queue = Queue::with_short_locks(level, "3", dead_letters);
-                queue.send(&[PLAIN; 2]);
-                (0..shared_count).for_each(|_| assert_eq!(queue.hang(true).len(), 2));
-                queue.releases_left()
-            });
-            assert_eq!(left, expected, "at {level:?} with dead.letters={dead_letters}");
-        }
+fn failures_in_a_batch_do_not_count() {
+    for dead_letters in ["keep", "discard"] {
+        let left = [0, 1, 2].map(|shared_count| {
+            let mut queue = Queue::with_short_locks("3", dead_letters);
+            queue.send(&[PLAIN; 2]);
+            (0..shared_count).for_each(|_| assert_eq!(queue.hang(true).len(), 2));
+            queue.releases_left()
+        });
+        assert_eq!(left, [3, 3, 3], "with dead.letters={dead_letters}");
     }
 }
 
@@ -249,7 +246,7 @@ fn a_record_that_subscribers_have_only_prefetched_keeps_all_its_attempts() {
 #[test]
 fn failures_survive_in_the_log_and_in_a_snapshot_but_not_a_redrive() {
     for has_snapshot in [false, true] {
-        let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "3", "keep");
+        let mut queue = Queue::with_short_locks("3", "keep");
         queue.send(&[PLAIN]);
         let first = queue.pull(1);
         queue.ack(Verdict::Accept, &first);
@@ -269,7 +266,7 @@ fn failures_survive_in_the_log_and_in_a_snapshot_but_not_a_redrive() {
 
 #[test]
 fn a_poison_record_gets_four_extra_deliveries_at_most_even_if_each_has_a_new_leader() {
-    let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "8", "keep");
+    let mut queue = Queue::with_short_locks("8", "keep");
     queue.send(&[PLAIN; 2]);
     for earlier_count in 0..8 + 4 {
         let poison = queue.hang(true)[0];
@@ -284,7 +281,7 @@ fn a_poison_record_gets_four_extra_deliveries_at_most_even_if_each_has_a_new_lea
 
 #[test]
 fn a_release_that_is_sent_again_to_the_next_leader_counts_once() {
-    let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "2", "keep");
+    let mut queue = Queue::with_short_locks("2", "keep");
     queue.send(&[PLAIN; 2]);
     queue.hang(true);
     queue.hang(true);
@@ -300,7 +297,7 @@ fn a_release_that_is_sent_again_to_the_next_leader_counts_once() {
 #[test]
 fn a_lone_lock_that_expires_counts_unless_other_partitions_may_have_shared_its_batch() {
     for (is_whole_batch, expected) in [(true, 2), (false, 3)] {
-        let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "3", "keep");
+        let mut queue = Queue::with_short_locks("3", "keep");
         queue.send(&[PLAIN]);
         queue.hang(is_whole_batch);
         assert_eq!(queue.releases_left(), expected);
@@ -309,7 +306,7 @@ fn a_lone_lock_that_expires_counts_unless_other_partitions_may_have_shared_its_b
 
 #[test]
 fn a_new_delivery_limit_ignores_earlier_failures_in_a_batch() {
-    let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "-1", "keep");
+    let mut queue = Queue::with_short_locks("-1", "keep");
     queue.send(&[PLAIN; 2]);
     (0..6).for_each(|_| assert_eq!(queue.hang(true).len(), 2));
     queue.configure(&[("attempts.max", "2")]);
@@ -370,7 +367,7 @@ fn nothing_is_withheld_before_the_delivery_limit() {
     }
     assert_eq!(worker.held.len(), 1);
 
-    let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "8", "keep");
+    let mut queue = Queue::with_short_locks("8", "keep");
     queue.send(&[PLAIN; 100]);
     (0..8).for_each(|_| assert_eq!(queue.hang(true).len(), 100));
 }
@@ -398,7 +395,7 @@ fn a_success_clears_the_other_suspects() {
     worker.accept(partition, token);
     assert_eq!(worker.held.len(), 11);
 
-    let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "1", "keep");
+    let mut queue = Queue::with_short_locks("1", "keep");
     queue.send(&[PLAIN; 6]);
     queue.hang(true);
     let first = queue.pull(9);
@@ -411,7 +408,7 @@ fn no_record_overflows_expires_or_is_refused_during_an_isolation() {
     let refusing = [("length.max", "1"), ("overflow", "refuse")];
     for limit in [&[("length.max", "1")][..], &[("length.max.bytes", "10")], &[("ttl.ms", "200")], &refusing]
     {
-        let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "1", "keep");
+        let mut queue = Queue::with_short_locks("1", "keep");
         queue.send(&[PLAIN; 2]);
         queue.hang(true);
         queue.configure(&[("lock.ms", "600000")]);

@@ -8,8 +8,8 @@ use mq_model::api;
 use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_model::queues::{LEASE_MS, Operation, Presence, Pull, Reply, Role, Token, Verdict};
 use mq_queues::client::holder::Holder;
+use mq_types::TopicId;
 use mq_types::batch::NewRecord;
-use mq_types::{Level, TopicId};
 
 impl Queue {
     fn pull_kept(&mut self, mut holder: Option<&mut Holder>, records_max: u32) -> Vec<Token> {
@@ -35,22 +35,20 @@ impl Queue {
 }
 
 #[test]
-fn locks_are_restored_from_the_log_and_from_a_snapshot_from_level_14() {
-    for (level, expected) in [(Level::THIRTEENTH, vec![1, 2, 3]), (Level::FOURTEENTH, vec![3])] {
-        for has_snapshot in [false, true] {
-            let mut queue = Queue::at_level(level, &[]);
-            queue.send(&[PLAIN; 4]);
-            let pulled = queue.pull_kept(None, 2);
-            queue.ack(Verdict::Accept, &pulled[..1]);
-            queue.orphans(1);
-            if has_snapshot {
-                queue.delete_before(1);
-            }
-
-            let mut queue = queue.restarted().restarted();
-            queue.broker.pass(LEASE_MS);
-            assert_eq!(queue.pull_all(), expected);
+fn locks_are_restored_from_the_log_and_from_a_snapshot() {
+    for has_snapshot in [false, true] {
+        let mut queue = Queue::with(&[]);
+        queue.send(&[PLAIN; 4]);
+        let pulled = queue.pull_kept(None, 2);
+        queue.ack(Verdict::Accept, &pulled[..1]);
+        queue.orphans(1);
+        if has_snapshot {
+            queue.delete_before(1);
         }
+
+        let mut queue = queue.restarted().restarted();
+        queue.broker.pass(LEASE_MS);
+        assert_eq!(queue.pull_all(), [3]);
     }
 }
 

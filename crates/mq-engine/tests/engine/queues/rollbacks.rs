@@ -3,7 +3,7 @@
 use super::{PLAIN, QUORUM, Queue};
 use mq_model::api::{Error, Request};
 use mq_model::queues::{Offsets, Operation, Peek, Peeked, ProvisionalRollback, Resolve, Selection, Verdict};
-use mq_types::{Level, Offset};
+use mq_types::Offset;
 
 const KEEP_MS: u32 = 5_000;
 
@@ -95,11 +95,6 @@ fn a_jump_of_the_wall_clock_does_not_end_the_period() {
 }
 
 #[test]
-fn a_rollback_needs_its_message_and_level_14() {
+fn a_rollback_needs_its_message() {
     assert!(roll_back(&mut with_rollback(), 1).unwrap_err().to_string().contains("no such half message"));
-
-    let mut queue = Queue::at_level(Level::THIRTEENTH, &[]);
-    queue.send(&[PLAIN]);
-    assert!(roll_back(&mut queue, 0).unwrap_err().to_string().contains("level 14"));
-    assert_eq!(queue.pull_all(), [0]);
 }

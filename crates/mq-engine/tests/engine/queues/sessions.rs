@@ -7,7 +7,7 @@ use mq_model::api::Error;
 use mq_model::queues::{ConsumerId, LEASE_MS, Offsets, Operation, Pull, Pulled, Reply, Role, Token, Verdict};
 use mq_queues::client::consumer::{Consumer, FeedId, session_named};
 use mq_queues::client::credit::Credit;
-use mq_types::{BrokerId, Level};
+use mq_types::BrokerId;
 
 const HOLD_MS: u32 = 60_000;
 
@@ -113,29 +113,13 @@ fn a_resumed_session_keeps_what_it_names_and_the_rest_costs_no_attempt() {
 
 #[test]
 fn no_lock_outlives_its_session_and_only_a_lost_worker_costs_an_attempt() {
-    for level in [Level::FOURTEENTH, Level::FIFTEENTH] {
-        for cut in CUTS {
-            let (mut queue, _) = interrupted(Queue::at_level(level, &[]), cut);
-            assert_ne!(queue.summary().obstacle, "");
-            queue.broker.pass(2_500);
-            let attempts = u32::from(cut == Cut::Connection);
-            assert_eq!(
-                ready_with_attempts(&mut queue),
-                [(1, attempts), (2, attempts)],
-                "{cut:?} at {level:?}"
-            );
-        }
+    for cut in CUTS {
+        let (mut queue, _) = interrupted(Queue::with(&[]), cut);
+        assert_ne!(queue.summary().obstacle, "");
+        queue.broker.pass(2_500);
+        let attempts = u32::from(cut == Cut::Connection);
+        assert_eq!(ready_with_attempts(&mut queue), [(1, attempts), (2, attempts)], "{cut:?}");
     }
-}
-
-#[test]
-fn below_level_15_a_new_leader_frees_unnamed_locks_after_a_lease() {
-    let (mut queue, tokens) = interrupted(Queue::at_level(Level::FOURTEENTH, &[]), Cut::LeaderRestarts);
-    let mut stream = Stream::new(2, &tokens[..1]);
-    stream.pull(&mut queue, 0).unwrap();
-    assert_eq!(queue.pull(9), []);
-    stream.stay(&mut queue, 3);
-    assert_eq!(ready_with_attempts(&mut queue), [(2, 0)]);
 }
 
 #[test]
@@ -190,9 +174,8 @@ fn a_session_stays_the_single_consumer() {
 }
 
 #[test]
-fn an_operator_releases_locks_of_every_kind_from_level_15() {
+fn an_operator_releases_locks_of_every_kind() {
     let release = |offsets: &[u64]| Operation::ReleaseLocks(Offsets { offsets: offsets.to_vec() });
-    assert!(Queue::at_level(Level::FOURTEENTH, &[]).call(release(&[])).is_err());
 
     let mut queue = Queue::with(&[]);
     queue.send(&[PLAIN; 4]);

@@ -2,37 +2,25 @@
 
 use super::{PLAIN, Queue};
 use mq_types::batch::{BatchBuilder, NewRecord, Provenance, ValidateOptions, validate};
-use mq_types::{Compression, ErrorReason, Level};
+use mq_types::{Compression, ErrorReason};
 
 #[test]
-fn the_default_size_limit_can_be_waived_from_level_14() {
+fn the_default_size_limit_can_be_waived() {
     let mut builder = BatchBuilder::new();
     builder.push(&NewRecord { value: Some(&vec![0; 1_100_000]), ..PLAIN }).unwrap();
     let unlimited = ValidateOptions { size_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
     let large = validate(&builder.finish(Compression::None), &unlimited).unwrap();
 
-    for (level, waives_default_size_limit, refusal) in [
-        (Level::THIRTEENTH, true, Some(ErrorReason::BatchTooLarge)),
-        (Level::FOURTEENTH, false, Some(ErrorReason::BatchTooLarge)),
-        (Level::FOURTEENTH, true, None),
-    ] {
+    for (waives_default_size_limit, refusal) in [(false, Some(ErrorReason::BatchTooLarge)), (true, None)] {
         let batch =
             large.clone().with_provenance(Provenance { waives_default_size_limit, ..Provenance::default() });
-        let outcome = Queue::at_level(level, &[]).append(batch);
+        let outcome = Queue::with(&[]).append(batch);
         assert_eq!(outcome.err().map(|error| error.reason()), refusal);
     }
 }
 
 #[test]
-fn a_summary_has_the_bytes_of_a_long_queue_from_level_14() {
-    for (level, expected) in [(Level::THIRTEENTH, [None, None]), (Level::FOURTEENTH, [Some(10_000), Some(0)])]
-    {
-        let mut queue = Queue::at_level(level, &[]);
-        queue.send(&vec![PLAIN; 1_000]);
-        let summary = queue.summary();
-        assert_eq!([summary.ready_bytes, summary.locked_bytes], expected);
-    }
-
+fn a_summary_has_the_bytes_of_a_long_queue() {
     let mut queue = Queue::with(&[]);
     queue.send(&vec![PLAIN; 1_000]);
     let locked_bytes = 10 * queue.pull(300).len() as u64;

@@ -5,36 +5,36 @@ use crate::shell::Broker;
 use mq_model::api::Request;
 use mq_model::controller::QueueAction;
 use mq_model::queues::{Offsets, Operation, PRIORITY_HEADER, Verdict};
-use mq_types::{Level, Offset};
+use mq_types::Offset;
 use std::fmt::Write;
 
 const ORDERS: [&str; 16] = [
-    "12060a0408071800",                                 // open
-    "120a0a080807120200053001",                         // sort
-    "120a0a080807120205013002",                         // sort
-    "12070a050807288020",                               // mark
-    "120a0a080807120205016200",                         // settle
-    "120e0a0c0807120201024a0418c0843d",                 // bury
-    "12120a100807120203013a0808a88c3d18012001",         // park
-    "120c0a0a0807120204013a021801",                     // return
-    "120a0a080807120202015200",                         // redrive
-    "12080a06120201017200",                             // copy
-    "0a020802",                                         // a new log start
-    "120c0a0a08071202030140a88c3d",                     // wake
-    "120a0a080807120200075800",                         // purge
-    "12060a0408072003",                                 // restart
+    "120d0a04080718000a050807aa0100",   // open, with the first time to live
+    "120a0a080807120200053001",         // sort
+    "120a0a080807120205013002",         // sort
+    "12070a050807288020",               // mark
+    "120a0a080807120205016200",         // settle
+    "120e0a0c0807120201024a0418c0843d", // bury
+    "12120a100807120203013a0808a88c3d18012001", // park
+    "120e0a0c0807120204013a0418012801", // return
+    "120a0a080807120202015200",         // redrive
+    "12080a06120201017200",             // copy
+    "0a020802",                         // a new log start
+    "120c0a0a08071202030140a88c3d",     // wake
+    "120a0a080807120200075800",         // purge
+    "12060a0408072003",                 // restart
     "12160a0a080712040302010130010a080807120205013002", // sort twice
-    "12060a0408076a00",                                 // close
+    "12060a0408076a00",                 // close
 ];
 const SNAPSHOT: &str = concat!(
     "0801101018022007",                         // the producer table
-    "a201570807",                               // the queue
+    "a2015b0807",                               // the queue
     "1212080110011a0c080110011801320418c0843d", // dead
     "120c080210011a06080118013801",             // redriven
     "1210080310011a0a08011001180120a88c3d",     // parked
-    "120a080410011a0408011801",                 // returned
+    "120c080410011a06080118014001",             // returned
     "120e080710f8ffffffffffffff7f1a00",         // all that is yet to come
-    "1880202001",                               // the mark, and one trimmed record
+    "18802020013200",                           // the mark, one trimmed record, and the time to live
     "aa0106080110012005",                       // the copy
 );
 
@@ -47,8 +47,8 @@ fn hex(bytes: &[u8]) -> String {
 
 /// A queue with records in all states, of which the first is deleted and the second was copied. The deletion has
 /// stored a snapshot.
-fn with_all_states(level: Level) -> Queue {
-    let mut queue = Queue::at_level(level, &[("priority.max", "1")]);
+fn with_all_states() -> Queue {
+    let mut queue = Queue::with(&[("priority.max", "1")]);
     queue.send(&[PLAIN; 5]);
     queue.send_with(PRIORITY_HEADER, 1);
     let tokens = queue.pull(6);
@@ -70,7 +70,7 @@ fn with_all_states(level: Level) -> Queue {
 
 #[test]
 fn orders_keep_their_bytes() {
-    let mut queue = with_all_states(Level::FIRST);
+    let mut queue = with_all_states();
     queue.broker.pass(1_000);
     queue.call(Operation::Purge(false)).unwrap();
     queue.call(Operation::Restart(3)).unwrap();
@@ -81,7 +81,7 @@ fn orders_keep_their_bytes() {
 
 #[test]
 fn a_snapshot_keeps_its_bytes_and_restores_all_states() {
-    let mut queue = with_all_states(Level::FIRST);
+    let mut queue = with_all_states();
     assert_eq!(hex(&queue.broker.stored(QUORUM).snapshot.as_ref().unwrap().data), SNAPSHOT);
     let counts = queue.counts();
     assert_eq!((counts, queue.summary().trimmed_count), ([2, 0, 1, 1], 1));
@@ -89,17 +89,6 @@ fn a_snapshot_keeps_its_bytes_and_restores_all_states() {
     queue.broker.pass(700);
     assert_eq!((queue.counts(), queue.summary().trimmed_count), (counts, 1));
     assert_eq!(queue.pull_all(), [2, 4]);
-}
-
-#[test]
-fn level_two_counts_returns_in_orders_and_snapshots() {
-    let queue = with_all_states(Level::SECOND);
-    let stored = queue.broker.stored(QUORUM);
-    assert_eq!(hex(stored.controls()[7]), "120e0a0c0807120204013a0418012801");
-    let expected = SNAPSHOT
-        .replace("a20157", "a20159")
-        .replace("120a080410011a0408011801", "120c080410011a06080118014001");
-    assert_eq!(hex(&stored.snapshot.as_ref().unwrap().data), expected);
 }
 
 /// Otherwise a queue with `start=latest` would begin at the log start, and all its records would count as redelivered.

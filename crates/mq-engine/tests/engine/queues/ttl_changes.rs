@@ -1,11 +1,10 @@
 //! A record keeps the time to live that its queue had when the record was appended.
 
-use super::{PLAIN, QUORUM, Queue};
+use super::{PLAIN, Queue};
 use crate::shell::Broker;
-use mq_model::controller::{ArchiveAction, Request, RestoredPartition};
+use mq_model::controller::{ArchiveAction, RestoredPartition};
 use mq_model::image::Restore;
 use mq_model::queues::{Cause, Operation, Verdict};
-use mq_types::Level;
 
 #[test]
 fn a_ttl_that_is_added_lowered_raised_or_removed_applies_only_to_later_records() {
@@ -27,43 +26,6 @@ fn a_ttl_that_is_added_lowered_raised_or_removed_applies_only_to_later_records()
             assert_eq!(queue.dead(), [(3 - survivor, Cause::Expired)]);
         }
     }
-}
-
-#[test]
-fn a_ttl_is_retroactive_only_below_level_14() {
-    for (is_raised, expected) in [(false, vec![]), (true, vec![0])] {
-        let mut queue = Queue::at_level(Level::THIRTEENTH, &[]);
-        queue.send(&[PLAIN]);
-        if is_raised {
-            queue.broker.control(Request::RaiseLevel { level: None, validate_only: false }).unwrap();
-        }
-        queue.configure(&[("ttl.ms", "100")]);
-        queue.broker.pass(500);
-        assert_eq!(queue.pull_all(), expected);
-    }
-}
-
-#[test]
-fn a_ttl_that_is_set_before_a_partition_has_begun_its_history_spares_the_backlog() {
-    let mut queue = Queue::at_level(Level::THIRTEENTH, &[]);
-    queue.send(&[PLAIN]);
-    let before = queue.broker.stored(QUORUM).clone();
-    queue.broker.control(Request::RaiseLevel { level: None, validate_only: false }).unwrap();
-    queue.configure(&[("ttl.ms", "100")]);
-
-    // The partition's log is now as if it had had no leader during both changes.
-    queue.broker.shards[0].disk.replicas.insert(QUORUM, before);
-    assert_eq!(queue.restarted().pull_all(), [0]);
-}
-
-#[test]
-fn records_from_below_level_14_keep_their_ttl() {
-    let mut queue = Queue::at_level(Level::THIRTEENTH, &[("ttl.ms", "3000")]);
-    queue.send(&[PLAIN]);
-    queue.broker.control(Request::RaiseLevel { level: None, validate_only: false }).unwrap();
-    let mut queue = queue.restarted();
-    queue.broker.pass(2_000);
-    assert_eq!(queue.dead(), [(0, Cause::Expired)]);
 }
 
 #[test]

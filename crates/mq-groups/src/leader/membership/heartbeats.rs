@@ -7,19 +7,10 @@ use super::replies::{end_hold, heartbeat_reply};
 use super::sessions::{Awaited, Held, configured_timing, is_overdue, member_in_session};
 use crate::leader::draft::Draft;
 use crate::leader::refusals::{check_user, mismatch};
-use mq_model::Feature;
 use mq_model::api::{Error, RequestId};
-use mq_model::config::GroupConfig;
 use mq_model::groups::facts::Member;
 use mq_model::groups::{Assignment, Heartbeat, HeartbeatReply, TopicPartition};
-use mq_types::Level;
 use std::collections::BTreeSet;
-
-/// [`Heartbeat::has_progressed`], which an older leader skips.
-const PROGRESS: Feature =
-    Feature { name: "a rebalance timeout that restarts with progress", level: Level::FOURTEENTH };
-/// [`Heartbeat::is_resuming`], which an older leader skips.
-const RESUMING: Feature = Feature { name: "a join that only resumes a member", level: Level::FOURTEENTH };
 
 /// The reply to a heartbeat; `None`: it is held.
 pub(crate) fn answer_heartbeat(
@@ -101,14 +92,9 @@ fn first_heartbeat(
     heartbeat: &Heartbeat,
 ) -> Result<Vec<TopicPartition>, Error> {
     let Heartbeat { group, member, session, .. } = heartbeat;
-    if heartbeat.is_resuming
-        && let Err(unknown) = draft.member(group, member)
-    {
-        draft.check_image()?; // a leader that has just started does not know the level yet
-        if draft.image.has(RESUMING) {
-            // If the member rejoined and the reply were lost, its client would never learn that its positions are void.
-            return Err(unknown);
-        }
+    if heartbeat.is_resuming {
+        // If an unknown member rejoined and the reply were lost, its client would never learn that its positions are void.
+        draft.member(group, member)?;
     }
 
     let old = draft.member(group, member).ok();
@@ -135,7 +121,7 @@ fn later_heartbeat(
                 || mq_types::planted!("late_heartbeat_releases")
         }));
     }
-    if heartbeat.has_progressed && draft.image.has(PROGRESS) {
+    if heartbeat.has_progressed {
         // The reply starts the timeout again.
         membership.sessions.get_mut(group, member).revoking_since_ms = None;
     }
@@ -167,7 +153,7 @@ fn follow_session_timeout(
     heartbeat: &Heartbeat,
 ) -> Result<(), Error> {
     let Heartbeat { group, member, session, profile, .. } = heartbeat;
-    if *session != 0 || !draft.image.has(GroupConfig::FEATURE) {
+    if *session != 0 || !draft.image.is_known() {
         return Ok(());
     }
 

@@ -11,11 +11,9 @@ use crate::leader::queries::{describe_group, describe_member};
 use crate::leader::refusals::{busy_with_patterns, fenced, mismatch};
 use crate::state::group::{Group, NAME_BYTES, member_bytes};
 use crate::state::subscription::subscription_keys;
-use mq_model::Feature;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, invalid};
 use mq_model::groups::facts::{Fact, FirstSubscribed, Member, Removal};
 use mq_model::groups::{GroupDescription, Heartbeat, Leave, Profile, RemoveMember, Subscription};
-use mq_types::Level;
 use std::collections::BTreeSet;
 
 /// How many different subscriptions the members of a group may have. A rebalance resolves each.
@@ -24,8 +22,6 @@ pub(crate) const SUBSCRIPTIONS_MAX: usize = 256;
 const PATTERNS_MAX: usize = 16;
 /// After so many epochs nobody can join a group. The remaining epochs are for the members that it has.
 const EPOCHS_MAX: i32 = i32::MAX - (1 << 24);
-/// [`Profile::session_number`]. An older replica would not store it.
-const SESSION_NUMBERS: Feature = Feature { name: "the number of a member's stream", level: Level::SECOND };
 
 pub(crate) fn add_member(
     draft: &mut Draft,
@@ -43,10 +39,6 @@ pub(crate) fn add_member(
     }
     if profile.rebalance_timeout_ms == 0 {
         profile.rebalance_timeout_ms = draft.options.rebalance_timeout_ms;
-    }
-    if profile.session_number != 0 && !draft.image.has(SESSION_NUMBERS) {
-        draft.check_image()?; // a leader that has just started does not know the level yet
-        profile.session_number = 0;
     }
     if let Ok(state) = draft.member(group, id)
         && (1..state.member.profile.session_number).contains(&profile.session_number)

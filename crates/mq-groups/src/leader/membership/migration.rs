@@ -17,18 +17,14 @@ use crate::leader::draft::Draft;
 use crate::leader::refusals::mismatch;
 use crate::state::classic_consumer::{classic_assignment, classic_subscription, named};
 use crate::state::group::{Group, HOLDING_BYTES, MemberState, Phase, member_bytes};
-use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::groups::facts::{Fact, Holding, Member, Moves};
 use mq_model::groups::{SUBSCRIBED_TOPICS_MAX, Subscription, TopicPartition};
+use mq_types::PartitionId;
 use mq_types::name::check_topic_name;
-use mq_types::{Level, PartitionId};
 use prost::Message;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A leader of the first level would take guests for members of KIP-848.
-const MIXED_GROUPS: Feature = Feature { name: "a group with both protocols", level: Level::SECOND };
 
 /// How large the facts of an upgrade may be, in bytes. They are one entry.
 const UPGRADE_BYTES_MAX: usize = 2 << 20;
@@ -61,19 +57,11 @@ pub(crate) fn subscription_of(group: &str, member: &Member) -> Result<Subscripti
     Ok(Subscription { topics: topics.into_iter().collect(), ..Subscription::default() })
 }
 
-/// A leader that has just started does not know the level yet. Clients would take its refusal for final.
-pub(crate) fn check_may_mix(draft: &Draft, name: &str) -> Result<(), Error> {
-    draft.check_image()?;
-    let problem =
-        "its members use the other protocol, and a group has both only after `mqctl cluster raise-level`";
-    if draft.image.has(MIXED_GROUPS) { Ok(()) } else { Err(mismatch(name, problem)) }
-}
-
 pub(crate) fn plan_upgrade(draft: &Draft, name: &str, group: &Group) -> Result<Upgrade, Error> {
     if !group.is_classic() || group.members.is_empty() {
         return Ok(Upgrade::default());
     }
-    check_may_mix(draft, name)?;
+    draft.check_image()?;
     let too_large = || mismatch(name, "it is too large to change its protocol while it has members");
     if group.classic_members().map(Message::encoded_len).sum::<usize>() > UPGRADE_BYTES_MAX {
         return Err(too_large());

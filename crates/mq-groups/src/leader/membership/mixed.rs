@@ -13,7 +13,7 @@ use super::Membership;
 use super::classic::{admit_classic, joining_member, joins_as};
 use super::heartbeats::release_for;
 use super::members::{predecessor_of, put_member};
-use super::migration::{check_may_mix, subscription_of};
+use super::migration::subscription_of;
 use super::sessions::{is_overdue, note_heard, note_told};
 use crate::leader::draft::Draft;
 use crate::leader::refusals::{mismatch, rebalancing, unknown_member};
@@ -28,7 +28,7 @@ pub(crate) fn join_as_guest(
     join: &Join,
 ) -> Result<Joined, Error> {
     let Join { group: name, member: id, .. } = join;
-    check_may_mix(draft, name)?;
+    draft.check_image()?;
     let (group, old) = (draft.group(name)?, joins_as(draft, membership, join)?);
     if join.is_repeat {
         return Err(rebalancing(name)); // the client began to wait while the group was a classic one

@@ -4,7 +4,6 @@ use super::{host_or_default, hosts};
 use crate::call::Call;
 use crate::services::withdrawal;
 use crate::status::{Answer, Failure, counted};
-use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::{Error, invalid};
 use mq_broker::image::{Binding, Exchange};
 use mq_exchanges::refusal::Refusal;
@@ -123,7 +122,6 @@ pub(super) async fn publish(call: &Call, request: v1::PublishRequest) -> Answer<
 }
 
 async fn existing_host(call: &Call, name: &str) -> Result<VirtualHost, Error> {
-    call.broker.image().require(MANAGEMENT)?;
     let host = hosts::open(call, host_or_default(name))?;
     host.check_exists().await?;
     Ok(host)

@@ -1,15 +1,11 @@
 //! What the catalog knows of objects that are missing or corrupt, and of the offsets that a restore has gone on without.
 
-use crate::Feature;
 use crate::api::{Error, invalid};
 use crate::archive::{Object, ObjectId};
 use crate::controller::DamageChange;
 use crate::image::{Backup, Catalog, Damage, Gap};
-use mq_types::{Level, QuorumId};
+use mq_types::QuorumId;
 use std::fmt;
-
-/// The catalog's records of damage, incomplete and adopted backups, and restores past damage.
-pub const DAMAGE: Feature = Feature { name: "going on after damage to the archive", level: Level::NINTH };
 
 /// How many damaged objects the catalog records. While it is full, no backup counts as sound.
 const DAMAGE_COUNT_MAX: usize = 256;

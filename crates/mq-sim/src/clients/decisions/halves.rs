@@ -10,9 +10,7 @@ use crate::client_api::ClientRequest;
 use crate::sometimes;
 use mq_model::api::{self, Outcome};
 use mq_model::image::UNRESOLVED_GROUP;
-use mq_model::queues::{
-    Offsets, Operation, PROVISIONAL_ROLLBACKS, Peek, ProvisionalRollback, Reply, Resolve, Selection,
-};
+use mq_model::queues::{Offsets, Operation, Peek, ProvisionalRollback, Reply, Resolve, Selection};
 use mq_queues::client::credit::Credit;
 use mq_queues::client::half;
 use mq_types::Offset;
@@ -82,7 +80,7 @@ impl Halves {
             return;
         };
         // A short period lets the end of a provisional rollback race with a commit.
-        if turn.image.has(PROVISIONAL_ROLLBACKS) && turn.random.one_in(4) {
+        if turn.random.one_in(4) {
             let rollback = ProvisionalRollback { offset, keep_ms: turn.random.below(100) as u32 };
             ask(turn, Operation::RollBackProvisionally(rollback), None);
         }

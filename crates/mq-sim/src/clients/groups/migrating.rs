@@ -17,7 +17,7 @@ use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Heartbeat, Join, Joined, JoinedMember, Leave, MemberAssignment, Owned,
     Profile, Protocol, Reply, Request, Subscription, SyncAssignment, TopicPartition,
 };
-use mq_types::{Level, PartitionId, TopicId};
+use mq_types::{PartitionId, TopicId};
 use std::collections::BTreeSet;
 
 const GROUP: GroupId = GroupId(3);
@@ -40,8 +40,6 @@ pub(super) struct MigratingGroup {
     topic: TopicId,
     partition_count: i32,
     is_cooperative: bool,
-    /// Whether the run began below the level of mixed groups. A coordinator may learn of the raise after its clients.
-    has_begun_unmixed: bool,
     /// The protocol of the members that start now.
     wants_classic: bool,
     members: Vec<Consumer>,
@@ -86,9 +84,8 @@ pub(super) struct MigratingCall {
 impl Clients {
     pub(super) fn run_migrating_members(&mut self, io: &mut ClientIo<'_>) {
         let count = self.config.groups.migrating_members;
-        let is_running = count > 0 && self.groups.image.level >= Level::SECOND;
-        let Some(topic) = self.groups.image.topic(MAIN).filter(|_| is_running) else { return };
-        let new = || MigratingGroup::new(self.config.seed, self.config.level, topic.id, count);
+        let Some(topic) = self.groups.image.topic(MAIN).filter(|_| count > 0) else { return };
+        let new = || MigratingGroup::new(self.config.seed, topic.id, count);
         let mut group = self.groups.migrating.take().unwrap_or_else(new);
         group.partition_count = topic.partitions.len() as i32;
         let (now_us, has_faults) = (io.context.now_us(), self.healed_at_us.is_none());
@@ -119,11 +116,10 @@ impl Clients {
 }
 
 impl MigratingGroup {
-    fn new(seed: u64, first_level: Level, topic: TopicId, members_count: u32) -> MigratingGroup {
+    fn new(seed: u64, topic: TopicId, members_count: u32) -> MigratingGroup {
         let mut random = Random::new(seed, "migrating members");
         MigratingGroup {
             is_cooperative: !random.one_in(3),
-            has_begun_unmixed: first_level < Level::SECOND,
             random,
             topic,
             partition_count: 0,
@@ -236,14 +232,6 @@ impl MigratingGroup {
             Err(
                 Error::UnknownMember { .. } | Error::RebalanceTimeout { .. } | Error::FencedMember { .. },
             ) => {
-                return self.replace(slot, context);
-            }
-            // The refusal is correct only if the request can have reached an engine that had not learned of the raise.
-            Err(Error::GroupKindMismatch { problem, .. })
-                if self.has_begun_unmixed
-                    && asked.sent_us <= context.last_unmixed_turn_us
-                    && problem.contains("raise-level") =>
-            {
                 return self.replace(slot, context);
             }
             Err(error @ Error::GroupKindMismatch { .. }) => panic!("{} is refused: {error}", member.id()),

@@ -7,8 +7,7 @@ use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_model::queues::{
-    DiscardCause, Discards, Item, LOCK_RELEASES, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection,
-    Summary,
+    DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary,
 };
 use mq_types::Offset;
 
@@ -141,7 +140,7 @@ impl Jobs {
             Selection::All if self.random.one_in(2) => {
                 self.ask(queue, Operation::Settle(one), JobCall::Ignored);
             }
-            Selection::Locked if self.level >= LOCK_RELEASES.level && self.random.one_in(20) => {
+            Selection::Locked if self.random.one_in(20) => {
                 let which = if self.random.one_in(4) { Offsets::default() } else { one };
                 self.ask(queue, Operation::ReleaseLocks(which), JobCall::Ignored);
             }

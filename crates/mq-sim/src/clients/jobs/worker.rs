@@ -11,8 +11,8 @@ use crate::queue_judge::Report;
 use crate::sometimes;
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, ConsumerId, Delivery, KEPT_LOCKS, LOCK_SECRETS, Operation, PREFETCH_CHANGES,
-    PrefetchChange, Pull, Reply, Role, Session, Token, Verdict,
+    Ack, Acknowledge, ConsumerId, Delivery, Operation, PrefetchChange, Pull, Reply, Role, Session, Token,
+    Verdict,
 };
 use mq_queues::client::consumer::{Consumer, FeedId, STALL_MS};
 use mq_queues::client::credit::Credit;
@@ -165,7 +165,7 @@ impl Jobs {
         let is_stalled = slot == WORKERS_COUNT;
         let records = if is_greedy || is_stalled { GREEDY_CREDIT } else { self.draw_credit(queue) };
         let mut consumer = Consumer::new(Role::Subscriber, credit(records));
-        consumer.keeps_locks = self.keeps_locks && self.level >= KEPT_LOCKS.level && !self.random.one_in(4);
+        consumer.keeps_locks = self.keeps_locks && !self.random.one_in(4);
         consumer.priority = match self.options.has_ranked_workers {
             _ if is_stalled => HIGHEST_WORKER_PRIORITY + 1,
             true => HIGHEST_WORKER_PRIORITY - self.random.below(3) as i32,
@@ -210,9 +210,7 @@ impl Jobs {
             consumer.revise_credit(credit(records), now_us / 1_000);
         }
         let change = PrefetchChange { consumer: id, prefetch: consumer.prefetch() };
-        if self.level >= PREFETCH_CHANGES.level {
-            self.ask(queue, Operation::SetPrefetch(change), JobCall::Ignored);
-        }
+        self.ask(queue, Operation::SetPrefetch(change), JobCall::Ignored);
     }
 
     fn replace(&mut self, slot: usize, brokers: usize, says_goodbye: bool, now_us: u64) {
@@ -271,12 +269,7 @@ impl Jobs {
         }
         pull.bytes_max = PULL_BYTES_MAX;
         pull.wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) as u32 };
-        pull.secret = self.draw_secret();
         self.ask(queue, Operation::Pull(pull), call);
-    }
-
-    fn draw_secret(&mut self) -> u64 {
-        if self.level >= LOCK_SECRETS.level { self.random.between(1..=1 << 40) } else { 0 }
     }
 
     /// Hands the acks that are due to the consumer, and sends what it says.

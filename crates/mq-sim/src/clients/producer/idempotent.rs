@@ -7,7 +7,6 @@ use super::{ProduceAttempt, Producer, RETRY_US};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::clients::{ClientIo, Clients, Purpose};
 use mq_checker::history::{self, Durability, ProduceOutcome};
-use mq_engine::partition::RESUMING_PRODUCERS;
 use mq_model::api::{Acks, Reply};
 use mq_model::controller;
 use mq_types::QuorumId;
@@ -48,7 +47,7 @@ impl Clients {
             Some((at, _)) => producer.retries.remove(at).expect("it was just found").1,
             None => {
                 let new = producer.new_batch(number, quorum, &self.config.load, &mut self.random);
-                if self.groups.image.has(RESUMING_PRODUCERS) { producer.cast(new) } else { new }
+                producer.cast(new)
             }
         };
         let extra = match self.random.below(EXTRA_EVERY) {

@@ -15,7 +15,7 @@ use judge::{Content, Serial};
 use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
 use mq_model::api::{self, Acks, Error, Outcome, Produce};
 use mq_model::controller;
-use mq_model::groups::keys::{Claim, KeyId, KeyRequests, PACKED_KEYS, Settle, Settlement};
+use mq_model::groups::keys::{Claim, KeyId, KeyRequests, Settle, Settlement};
 use mq_model::groups::{Action, Commit, FetchOffsets, PartitionOffset, Reply, Request, TransactionRequest};
 use mq_model::image::Topic;
 use mq_types::{ErrorReason, QuorumId};
@@ -43,8 +43,6 @@ pub(crate) struct Callers {
     repeats: Vec<(u64, Serial)>,
     /// What the next turn sends.
     outbox: Vec<Sent>,
-    /// Whether the cluster's level has [`KeyRequests`].
-    joins_requests: bool,
     /// The settlements that ride on the next claim for their coordinator.
     unsent_settles: BTreeMap<QuorumId, Vec<Settle>>,
     pub(crate) judge: Judge,
@@ -108,7 +106,6 @@ impl Callers {
             attempts_count: 0,
             repeats: Vec::new(),
             outbox: Vec::new(),
-            joins_requests: false,
             unsent_settles: BTreeMap::new(),
             judge: Judge::default(),
         }
@@ -200,7 +197,7 @@ impl Callers {
     fn take_step(&mut self, number: u64, step: Step, now_us: u64) {
         match step {
             Step::NewProducerId => self.outbox.push(Sent::ProducerId { attempt: number }),
-            Step::Ask(claim) if self.joins_requests && joinable_claim(&claim).is_some() => {
+            Step::Ask(claim) if joinable_claim(&claim).is_some() => {
                 self.outbox.push(Sent::Joined { attempt: number, claim });
             }
             Step::Ask(request) => self.outbox.push(Sent::Ask { attempt: number, request }),
@@ -314,7 +311,6 @@ impl Clients {
         let has_stopped = self.transactions.has_stopped;
 
         let callers = &mut self.transactions.callers;
-        callers.joins_requests = self.groups.image.has(PACKED_KEYS);
         if !has_stopped && callers.open_count() < OPEN_COUNT_MAX && callers.random.one_in(3) {
             callers.begin_call(now_us);
         }
@@ -402,7 +398,7 @@ impl Clients {
         };
         let (quorum, _) = self.to_coordinator(request.clone());
         let callers = &mut self.transactions.callers;
-        let is_kept = callers.joins_requests && settle.can_be_joined() && callers.random.one_in(2);
+        let is_kept = settle.can_be_joined() && callers.random.one_in(2);
         if is_kept {
             callers.unsent_settles.entry(quorum).or_default().push(settle.clone());
         }

@@ -5,16 +5,16 @@ use mq_model::api::{self, Request};
 use mq_model::archive::{self, Object, Reply, SavedPartition, Upload};
 use mq_model::controller::{self, ArchiveAction};
 use mq_model::image::Schedule;
-use mq_types::{BrokerId, Level, Levels, Offset};
+use mq_types::{BrokerId, Offset};
 
 /// The time after which a replica has sealed its segment and compacted it, in ms.
 const PASS_MS: u64 = 14_000;
 
 impl Scene {
     /// A compacted partition whose ten records are in backup 1. Uploads in the background do not end.
-    fn compacted(level: Level) -> Scene {
+    fn compacted() -> Scene {
         let configs = [("cleanup.policy", "compact"), ("delete.retention.ms", "0")];
-        let mut scene = Scene::with_archive_at(level, &configs);
+        let mut scene = Scene::with_archived(&configs);
         scene.schedule(10_000);
         scene.hold_background(true);
         assert_eq!(ranges(&scene.back_up(1).objects), [(0, 10)]);
@@ -103,7 +103,7 @@ fn ranges(objects: &[Object]) -> Vec<(u64, u64)> {
 
 #[test]
 fn a_backup_does_not_wait_for_an_unfinished_pass() {
-    let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+    let mut scene = Scene::compacted();
     scene.pause_compaction(true);
     scene.cluster.pass(PASS_MS);
 
@@ -118,7 +118,7 @@ fn a_backup_does_not_wait_for_an_unfinished_pass() {
 
 #[test]
 fn outdated_objects_serve_backups_and_keep_tombstones_until_they_are_replaced() {
-    let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+    let mut scene = Scene::compacted();
     scene.cluster.pass(PASS_MS + 3_000);
     assert_eq!(scene.leader_batches_count(), 1);
     let replacement = scene.take_uploads().pop().expect("the pass has ended");
@@ -138,25 +138,23 @@ fn outdated_objects_serve_backups_and_keep_tombstones_until_they_are_replaced() 
 }
 
 #[test]
-fn a_new_leader_replaces_objects_in_the_background_at_every_level() {
-    for level in [Level::SEVENTH, Levels::SUPPORTED.newest] {
-        let mut scene = Scene::compacted(level);
-        scene.cluster.pass(PASS_MS);
-        scene.change_leader();
-        let outdated = scene.back_up_one_record(2, 10).objects[0];
-        assert!(!outdated.is_final);
+fn a_new_leader_replaces_objects_in_the_background() {
+    let mut scene = Scene::compacted();
+    scene.cluster.pass(PASS_MS);
+    scene.change_leader();
+    let outdated = scene.back_up_one_record(2, 10).objects[0];
+    assert!(!outdated.is_final);
 
-        scene.hold_background(false);
-        let saved = scene.back_up(3);
-        assert_eq!(saved.objects[0].name.term, saved.cut.expect("it is a backup").term);
-        assert_eq!(saved.objects.last().map(|last| last.end_offset), Some(11));
-    }
+    scene.hold_background(false);
+    let saved = scene.back_up(3);
+    assert_eq!(saved.objects[0].name.term, saved.cut.expect("it is a backup").term);
+    assert_eq!(saved.objects.last().map(|last| last.end_offset), Some(11));
 }
 
 #[test]
 fn a_backup_holds_back_only_a_pass_that_reaches_beyond_its_note() {
     for (later_count, batches_count) in [(0, 1), (1, 11)] {
-        let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+        let mut scene = Scene::compacted();
         scene.cut(2);
         scene.produce(10..10 + later_count);
         scene.cluster.pass(PASS_MS);
@@ -170,7 +168,7 @@ fn a_backup_holds_back_only_a_pass_that_reaches_beyond_its_note() {
 
 #[test]
 fn a_replacement_outlasts_later_passes_and_the_next_one_waits_for_the_schedule() {
-    let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+    let mut scene = Scene::compacted();
     scene.schedule(60_000);
     scene.cluster.pass(PASS_MS);
     scene.produce(10..20);
@@ -189,7 +187,7 @@ fn a_replacement_outlasts_later_passes_and_the_next_one_waits_for_the_schedule()
 
 #[test]
 fn outdated_objects_are_dropped_if_no_backup_is_expected() {
-    let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+    let mut scene = Scene::compacted();
     scene.cluster.pass(PASS_MS);
     scene.schedule(0);
     scene.cluster.pass(2_000);
@@ -198,7 +196,7 @@ fn outdated_objects_are_dropped_if_no_backup_is_expected() {
 
 #[test]
 fn a_topic_that_turns_tiered_is_backed_up_at_once_and_evicts_only_for_replacements() {
-    let mut scene = Scene::compacted(Levels::SUPPORTED.newest);
+    let mut scene = Scene::compacted();
     scene.cluster.pass(PASS_MS);
     let request = controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),

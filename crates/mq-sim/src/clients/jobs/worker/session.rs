@@ -73,7 +73,7 @@ impl Jobs {
                 let unknown = Pulled { is_unknown: true, ..Pulled::default() };
                 lost.consumer.free_reserved(lost.feed, now_us / 1_000);
                 lost.consumer.pulled(lost.feed, &unknown, now_us / 1_000);
-                lost.next_pull(true, now_us).map(|pull| Pull { secret: self.draw_secret(), ..pull })
+                lost.next_pull(true, now_us)
             }
             _ => Some(lost.detach(self.random.one_in(2))),
         };
