@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use jiff::{SpanRelativeTo, Timestamp, civil::DateTime, fmt::friendly::SpanParser, tz::TimeZone};
+use jiff::{Timestamp, civil::DateTime, civil::date, fmt::friendly::SpanParser, tz::TimeZone};
 
 /// Parses a time to ms since the Unix epoch. Without a zone the time is local, as `date` prints it.
 pub fn parse_ms(text: &str) -> Option<i64> {
@@ -28,19 +28,17 @@ pub fn parse_ms_in(text: &str, zone: &TimeZone) -> Option<i64> {
 
 /// Why a text is not a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "expected a duration such as 500ms, 1h 30m or 7d: larger units come first, and days and weeks are whole numbers; \
-     write months and years in days"
-)]
+#[error("expected a duration such as 500ms, 1h 30m or 7d, with larger units first and no fraction of a day")]
 pub struct DurationError;
 
-/// Parses a duration such as `1h 30m`. A day has 24 hours. Months and years are refused, because their lengths vary.
+/// Parses a duration such as `1h 30m`. A day has 24 hours. Months and years count from 1 January 2000, so one
+/// of them has its greatest length.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
     let span = SpanParser::new().parse_span(text.trim());
-    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let signed = span.and_then(|span| span.to_duration(date(2000, 1, 1)));
     signed.and_then(Duration::try_from).map_err(|_| DurationError)
 }
 

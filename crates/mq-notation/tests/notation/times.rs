@@ -52,12 +52,14 @@ fn the_terms_of_a_duration_are_added_and_an_overflow_is_an_error() {
         ("1.5s", 1_500),
         ("90 minutes", 5_400_000),
         ("1w 1day", 691_200_000),
+        ("1month", 2_678_400_000),
+        ("1y", 31_622_400_000),
         ("36500d", 3_153_600_000_000),
     ] {
         assert_eq!(parse_duration(text).map(|sum| sum.as_millis()), Ok(ms), "{text}");
     }
     let overflows = ["18446744073709551615s 1000000000ns", "18446744073709551615.5s0.5s"];
-    for text in overflows.into_iter().chain(["", "5", "1h 5", "-1s", "1s ago", "1M", "1month", "1y"]) {
+    for text in overflows.into_iter().chain(["", "5", "1h 5", "-1s", "1s ago", "1M"]) {
         assert!(parse_duration(text).is_err(), "{text}");
     }
 }
