@@ -36,11 +36,16 @@ fn a_restored_cluster_continues_the_schedule_in_its_own_archive() {
 fn neither_a_restored_topic_nor_a_restored_cluster_replaces_a_decision() {
     let dir = scratch();
     let mut brokers = after_a_loss(dir.path());
+    let listed = brokers.grpc(0).call(&mq_proto::v1::ListBackupsRequest::default());
+    let lost_id = &listed.backups[0].archive_id;
     brokers.ok("backup restore --topic t");
     assert!(brokers.ok("backup status").contains("schedule     off"));
 
     replace_disks(&mut brokers);
-    run(&brokers, &["backup enable --every 2h --keep 9h", "backup restore"]);
+    // The schedule takes its first backup at once, and a restore does not guess between two clusters.
+    run(&brokers, &["backup enable --every 2h --keep 9h", "backup create"]);
+    brokers.refused("backup restore", "choose an archive");
+    brokers.ok(&format!("backup restore --archive {lost_id}"));
     assert!(brokers.ok("backup status").contains("every 2h, kept for 9h"));
 }
 
