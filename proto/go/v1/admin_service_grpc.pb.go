@@ -76,8 +76,8 @@ type AdminServiceClient interface {
 	// Needs: alter-configs topic.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
-	// remaining_step_count is 0. Each entry is complete, and so are the rules of each principal that the file names.
-	// No topic, queue or role is ever deleted.
+	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
+	// rules of each principal that the file names are complete too. No topic, queue or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error)
@@ -249,8 +249,8 @@ type AdminServiceServer interface {
 	// Needs: alter-configs topic.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
-	// remaining_step_count is 0. Each entry is complete, and so are the rules of each principal that the file names.
-	// No topic, queue or role is ever deleted.
+	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
+	// rules of each principal that the file names are complete too. No topic, queue or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error)
