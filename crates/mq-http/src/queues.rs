@@ -144,7 +144,7 @@ fn parse(topic: &str, body: &[u8]) -> Result<Vec<v1::Ack>, Refusal> {
         let lock_tokens =
             tokens.iter().map(|token| decode_token(topic, token)).collect::<Result<Vec<_>, _>>()?;
         if !lock_tokens.is_empty() {
-            acks.push(v1::Ack { lock_tokens, action: action.into(), delay_ms, reason });
+            acks.push(v1::Ack { lock_tokens, action: action.into(), delay_ms, reason, postpone_ms: 0 });
         }
     }
     // Serde also takes the fields from an array, by their positions.

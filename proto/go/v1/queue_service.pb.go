@@ -30,7 +30,8 @@ const (
 	AckAction_ACK_ACTION_RELEASE     AckAction = 2 // the attempt has failed; the record comes again later, or dies after attempts.max
 	AckAction_ACK_ACTION_REJECT      AckAction = 3 // no attempt can succeed; the record is a dead letter
 	AckAction_ACK_ACTION_RENEW       AckAction = 4 // the worker needs more time
-	AckAction_ACK_ACTION_RETURN      AckAction = 5 // the worker has not begun; the record is ready at once, and no attempt is counted
+	AckAction_ACK_ACTION_RETURN      AckAction = 5 // the worker has not begun, or is stopping; the record is ready at once, and no attempt is counted
+	AckAction_ACK_ACTION_POSTPONE    AckAction = 6 // the record comes again after `postpone_ms`, and no attempt is counted
 )
 
 // Enum value maps for AckAction.
@@ -42,6 +43,7 @@ var (
 		3: "ACK_ACTION_REJECT",
 		4: "ACK_ACTION_RENEW",
 		5: "ACK_ACTION_RETURN",
+		6: "ACK_ACTION_POSTPONE",
 	}
 	AckAction_value = map[string]int32{
 		"ACK_ACTION_UNSPECIFIED": 0,
@@ -50,6 +52,7 @@ var (
 		"ACK_ACTION_REJECT":      3,
 		"ACK_ACTION_RENEW":       4,
 		"ACK_ACTION_RETURN":      5,
+		"ACK_ACTION_POSTPONE":    6,
 	}
 )
 
@@ -78,6 +81,55 @@ func (x AckAction) Number() protoreflect.EnumNumber {
 // Deprecated: Use AckAction.Descriptor instead.
 func (AckAction) EnumDescriptor() ([]byte, []int) {
 	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{0}
+}
+
+type LossCause int32
+
+const (
+	LossCause_LOSS_CAUSE_UNSPECIFIED LossCause = 0 // any other, such as ReleaseLocks or the end of the session; another worker may have the record
+	LossCause_LOSS_CAUSE_TIMED_OUT   LossCause = 1 // the hold time has passed
+	LossCause_LOSS_CAUSE_CANCELLED   LossCause = 2 // Cancel has settled the record
+)
+
+// Enum value maps for LossCause.
+var (
+	LossCause_name = map[int32]string{
+		0: "LOSS_CAUSE_UNSPECIFIED",
+		1: "LOSS_CAUSE_TIMED_OUT",
+		2: "LOSS_CAUSE_CANCELLED",
+	}
+	LossCause_value = map[string]int32{
+		"LOSS_CAUSE_UNSPECIFIED": 0,
+		"LOSS_CAUSE_TIMED_OUT":   1,
+		"LOSS_CAUSE_CANCELLED":   2,
+	}
+)
+
+func (x LossCause) Enum() *LossCause {
+	p := new(LossCause)
+	*p = x
+	return p
+}
+
+func (x LossCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LossCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_mq_v1_queue_service_proto_enumTypes[1].Descriptor()
+}
+
+func (LossCause) Type() protoreflect.EnumType {
+	return &file_mq_v1_queue_service_proto_enumTypes[1]
+}
+
+func (x LossCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LossCause.Descriptor instead.
+func (LossCause) EnumDescriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{1}
 }
 
 type RecordState int32
@@ -119,11 +171,11 @@ func (x RecordState) String() string {
 }
 
 func (RecordState) Descriptor() protoreflect.EnumDescriptor {
-	return file_mq_v1_queue_service_proto_enumTypes[1].Descriptor()
+	return file_mq_v1_queue_service_proto_enumTypes[2].Descriptor()
 }
 
 func (RecordState) Type() protoreflect.EnumType {
-	return &file_mq_v1_queue_service_proto_enumTypes[1]
+	return &file_mq_v1_queue_service_proto_enumTypes[2]
 }
 
 func (x RecordState) Number() protoreflect.EnumNumber {
@@ -132,7 +184,7 @@ func (x RecordState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RecordState.Descriptor instead.
 func (RecordState) EnumDescriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{1}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{2}
 }
 
 type DeathCause int32
@@ -174,11 +226,11 @@ func (x DeathCause) String() string {
 }
 
 func (DeathCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_mq_v1_queue_service_proto_enumTypes[2].Descriptor()
+	return file_mq_v1_queue_service_proto_enumTypes[3].Descriptor()
 }
 
 func (DeathCause) Type() protoreflect.EnumType {
-	return &file_mq_v1_queue_service_proto_enumTypes[2]
+	return &file_mq_v1_queue_service_proto_enumTypes[3]
 }
 
 func (x DeathCause) Number() protoreflect.EnumNumber {
@@ -187,7 +239,7 @@ func (x DeathCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeathCause.Descriptor instead.
 func (DeathCause) EnumDescriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{2}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{3}
 }
 
 // Records of one partition that were locked together.
@@ -345,7 +397,8 @@ type Ack struct {
 	// With RELEASE, the time until the next delivery; with RENEW, how long the lock lasts from now on. Absent: as the
 	// queue's configs say. Other actions refuse a delay.
 	DelayMs       *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                            // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
+	PostponeMs    int64  `protobuf:"varint,5,opt,name=postpone_ms,json=postponeMs,proto3" json:"postpone_ms,omitempty"` // with POSTPONE, the time until the next delivery, of any length; other actions refuse it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +459,13 @@ func (x *Ack) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Ack) GetPostponeMs() int64 {
+	if x != nil {
+		return x.PostponeMs
+	}
+	return 0
 }
 
 // Acks that have failed for the same reason. LOCK_LOST: another worker may have got the records.
@@ -1062,7 +1122,7 @@ func (*WorkClose) Descriptor() ([]byte, []int) {
 	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{11}
 }
 
-// See `heartbeat_timeout_ms`.
+// Shows that the worker is alive; see `heartbeat_timeout_ms`. The broker answers with WorkAlive.
 type WorkHeartbeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeoutMs     *int32                 `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3,oneof" json:"timeout_ms,omitempty"` // a new timeout, for example one that follows `queue_lock_ms`
@@ -1117,6 +1177,8 @@ type WorkResponse struct {
 	//	*WorkResponse_Acked
 	//	*WorkResponse_Stopped
 	//	*WorkResponse_Reclaim
+	//	*WorkResponse_Lost
+	//	*WorkResponse_Alive
 	Event         isWorkResponse_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1204,6 +1266,24 @@ func (x *WorkResponse) GetReclaim() *WorkReclaim {
 	return nil
 }
 
+func (x *WorkResponse) GetLost() *WorkLost {
+	if x != nil {
+		if x, ok := x.Event.(*WorkResponse_Lost); ok {
+			return x.Lost
+		}
+	}
+	return nil
+}
+
+func (x *WorkResponse) GetAlive() *WorkAlive {
+	if x != nil {
+		if x, ok := x.Event.(*WorkResponse_Alive); ok {
+			return x.Alive
+		}
+	}
+	return nil
+}
+
 type isWorkResponse_Event interface {
 	isWorkResponse_Event()
 }
@@ -1228,6 +1308,14 @@ type WorkResponse_Reclaim struct {
 	Reclaim *WorkReclaim `protobuf:"bytes,5,opt,name=reclaim,proto3,oneof"`
 }
 
+type WorkResponse_Lost struct {
+	Lost *WorkLost `protobuf:"bytes,6,opt,name=lost,proto3,oneof"`
+}
+
+type WorkResponse_Alive struct {
+	Alive *WorkAlive `protobuf:"bytes,7,opt,name=alive,proto3,oneof"`
+}
+
 func (*WorkResponse_Started) isWorkResponse_Event() {}
 
 func (*WorkResponse_Locked) isWorkResponse_Event() {}
@@ -1237,6 +1325,10 @@ func (*WorkResponse_Acked) isWorkResponse_Event() {}
 func (*WorkResponse_Stopped) isWorkResponse_Event() {}
 
 func (*WorkResponse_Reclaim) isWorkResponse_Event() {}
+
+func (*WorkResponse_Lost) isWorkResponse_Event() {}
+
+func (*WorkResponse_Alive) isWorkResponse_Event() {}
 
 type WorkStarted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1319,6 +1411,98 @@ func (*WorkReclaim) Descriptor() ([]byte, []int) {
 	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{15}
 }
 
+// Locks of the session have ended without an ack, so their handlers should stop. Answer the records nevertheless. A new
+// stream gets this for those of its `held_lock_tokens` that are no longer locked.
+type WorkLost struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LockTokens    [][]byte               `protobuf:"bytes,1,rep,name=lock_tokens,json=lockTokens,proto3" json:"lock_tokens,omitempty"`
+	Cause         LossCause              `protobuf:"varint,2,opt,name=cause,proto3,enum=mq.v1.LossCause" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkLost) Reset() {
+	*x = WorkLost{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkLost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkLost) ProtoMessage() {}
+
+func (x *WorkLost) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkLost.ProtoReflect.Descriptor instead.
+func (*WorkLost) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *WorkLost) GetLockTokens() [][]byte {
+	if x != nil {
+		return x.LockTokens
+	}
+	return nil
+}
+
+func (x *WorkLost) GetCause() LossCause {
+	if x != nil {
+		return x.Cause
+	}
+	return LossCause_LOSS_CAUSE_UNSPECIFIED
+}
+
+// Answers the heartbeats so far, without waiting for any partition. A worker that holds records and hears nothing for a few
+// seconds should resume its session on another broker.
+type WorkAlive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkAlive) Reset() {
+	*x = WorkAlive{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkAlive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkAlive) ProtoMessage() {}
+
+func (x *WorkAlive) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkAlive.ProtoReflect.Descriptor instead.
+func (*WorkAlive) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{17}
+}
+
 type StreamingAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CorrelationId int64                  `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"` // any number; see AckResult
@@ -1329,7 +1513,7 @@ type StreamingAck struct {
 
 func (x *StreamingAck) Reset() {
 	*x = StreamingAck{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1525,7 @@ func (x *StreamingAck) String() string {
 func (*StreamingAck) ProtoMessage() {}
 
 func (x *StreamingAck) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[16]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1538,7 @@ func (x *StreamingAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingAck.ProtoReflect.Descriptor instead.
 func (*StreamingAck) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{16}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StreamingAck) GetCorrelationId() int64 {
@@ -1380,7 +1564,7 @@ type StreamingPullStop struct {
 
 func (x *StreamingPullStop) Reset() {
 	*x = StreamingPullStop{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1576,7 @@ func (x *StreamingPullStop) String() string {
 func (*StreamingPullStop) ProtoMessage() {}
 
 func (x *StreamingPullStop) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[17]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1589,7 @@ func (x *StreamingPullStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingPullStop.ProtoReflect.Descriptor instead.
 func (*StreamingPullStop) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{17}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{19}
 }
 
 type StreamingPullStopped struct {
@@ -1416,7 +1600,7 @@ type StreamingPullStopped struct {
 
 func (x *StreamingPullStopped) Reset() {
 	*x = StreamingPullStopped{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1612,7 @@ func (x *StreamingPullStopped) String() string {
 func (*StreamingPullStopped) ProtoMessage() {}
 
 func (x *StreamingPullStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[18]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1625,7 @@ func (x *StreamingPullStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamingPullStopped.ProtoReflect.Descriptor instead.
 func (*StreamingPullStopped) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{18}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{20}
 }
 
 // The result of all StreamingAcks up to one. So a worker that receives slowly gets fewer results, and can go on
@@ -1456,7 +1640,7 @@ type AckResult struct {
 
 func (x *AckResult) Reset() {
 	*x = AckResult{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1652,7 @@ func (x *AckResult) String() string {
 func (*AckResult) ProtoMessage() {}
 
 func (x *AckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[19]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1665,7 @@ func (x *AckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResult.ProtoReflect.Descriptor instead.
 func (*AckResult) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{19}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AckResult) GetCorrelationId() int64 {
@@ -1512,7 +1696,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1708,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[20]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1721,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{20}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeekRequest) GetTopic() string {
@@ -1592,7 +1776,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1788,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[21]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1801,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{21}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeekResponse) GetRecords() []*QueuedRecord {
@@ -1653,7 +1837,7 @@ type QueuedRecord struct {
 
 func (x *QueuedRecord) Reset() {
 	*x = QueuedRecord{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1849,7 @@ func (x *QueuedRecord) String() string {
 func (*QueuedRecord) ProtoMessage() {}
 
 func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1862,7 @@ func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecord.ProtoReflect.Descriptor instead.
 func (*QueuedRecord) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueuedRecord) GetOffset() int64 {
@@ -1770,7 +1954,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1966,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1979,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelRequest) GetTopic() string {
@@ -1835,7 +2019,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2031,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2044,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelResponse) GetRecordCount() int64 {
@@ -1882,7 +2066,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +2078,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +2091,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RedriveRequest) GetTopic() string {
@@ -1947,7 +2131,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2143,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2156,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RedriveResponse) GetRecordCount() int64 {
@@ -1994,7 +2178,7 @@ type ReleaseLocksRequest struct {
 
 func (x *ReleaseLocksRequest) Reset() {
 	*x = ReleaseLocksRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2190,7 @@ func (x *ReleaseLocksRequest) String() string {
 func (*ReleaseLocksRequest) ProtoMessage() {}
 
 func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2203,7 @@ func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReleaseLocksRequest) GetTopic() string {
@@ -2059,7 +2243,7 @@ type ReleaseLocksResponse struct {
 
 func (x *ReleaseLocksResponse) Reset() {
 	*x = ReleaseLocksResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2255,7 @@ func (x *ReleaseLocksResponse) String() string {
 func (*ReleaseLocksResponse) ProtoMessage() {}
 
 func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2268,7 @@ func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReleaseLocksResponse) GetRecordCount() int64 {
@@ -2106,7 +2290,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2302,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2315,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PurgeRequest) GetTopic() string {
@@ -2171,7 +2355,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2367,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2380,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PurgeResponse) GetRecordCount() int64 {
@@ -2218,7 +2402,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2414,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2427,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Queue) GetTopic() string {
@@ -2285,7 +2469,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2481,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2494,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -2344,7 +2528,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2540,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2553,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -2396,7 +2580,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2592,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2605,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -2450,7 +2634,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2646,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2659,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2520,7 +2704,7 @@ type DeadLetterRoute struct {
 
 func (x *DeadLetterRoute) Reset() {
 	*x = DeadLetterRoute{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2716,7 @@ func (x *DeadLetterRoute) String() string {
 func (*DeadLetterRoute) ProtoMessage() {}
 
 func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2729,7 @@ func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRoute.ProtoReflect.Descriptor instead.
 func (*DeadLetterRoute) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeadLetterRoute) GetTopic() string {
@@ -2615,7 +2799,7 @@ type QueuePartition struct {
 
 func (x *QueuePartition) Reset() {
 	*x = QueuePartition{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2811,7 @@ func (x *QueuePartition) String() string {
 func (*QueuePartition) ProtoMessage() {}
 
 func (x *QueuePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2824,7 @@ func (x *QueuePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartition.ProtoReflect.Descriptor instead.
 func (*QueuePartition) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *QueuePartition) GetPartition() int32 {
@@ -2794,7 +2978,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2806,7 +2990,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2819,7 +3003,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *QueueConsumer) GetLabel() string {
@@ -2853,7 +3037,7 @@ type ExplainQueueRequest struct {
 
 func (x *ExplainQueueRequest) Reset() {
 	*x = ExplainQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +3049,7 @@ func (x *ExplainQueueRequest) String() string {
 func (*ExplainQueueRequest) ProtoMessage() {}
 
 func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +3062,7 @@ func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueRequest.ProtoReflect.Descriptor instead.
 func (*ExplainQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ExplainQueueRequest) GetTopic() string {
@@ -2904,7 +3088,7 @@ type ExplainQueueResponse struct {
 
 func (x *ExplainQueueResponse) Reset() {
 	*x = ExplainQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3100,7 @@ func (x *ExplainQueueResponse) String() string {
 func (*ExplainQueueResponse) ProtoMessage() {}
 
 func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3113,7 @@ func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueResponse.ProtoReflect.Descriptor instead.
 func (*ExplainQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ExplainQueueResponse) GetFindings() []*HealthFinding {
@@ -2955,7 +3139,7 @@ type ConfigureQueueRequest struct {
 
 func (x *ConfigureQueueRequest) Reset() {
 	*x = ConfigureQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3151,7 @@ func (x *ConfigureQueueRequest) String() string {
 func (*ConfigureQueueRequest) ProtoMessage() {}
 
 func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3164,7 @@ func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ConfigureQueueRequest) GetTopic() string {
@@ -3036,7 +3220,7 @@ type ConfigureQueueResponse struct {
 
 func (x *ConfigureQueueResponse) Reset() {
 	*x = ConfigureQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +3232,7 @@ func (x *ConfigureQueueResponse) String() string {
 func (*ConfigureQueueResponse) ProtoMessage() {}
 
 func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +3245,7 @@ func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ConfigureQueueResponse) GetQueue() *Queue {
@@ -3095,7 +3279,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3291,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3304,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DeleteQueueRequest) GetTopic() string {
@@ -3145,7 +3329,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3341,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3354,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{46}
 }
 
 var File_mq_v1_queue_service_proto protoreflect.FileDescriptor
@@ -3192,13 +3376,15 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\vredelivered\x18\x04 \x01(\bR\vredelivered\x12\x1f\n" +
 	"\vfence_epoch\x18\x05 \x01(\x03R\n" +
 	"fenceEpoch\x12!\n" +
-	"\ffence_number\x18\x06 \x01(\x03R\vfenceNumber\"\x95\x01\n" +
+	"\ffence_number\x18\x06 \x01(\x03R\vfenceNumber\"\xb6\x01\n" +
 	"\x03Ack\x12\x1f\n" +
 	"\vlock_tokens\x18\x01 \x03(\fR\n" +
 	"lockTokens\x12(\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x10.mq.v1.AckActionR\x06action\x12\x1e\n" +
 	"\bdelay_ms\x18\x03 \x01(\x05H\x00R\adelayMs\x88\x01\x01\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reasonB\v\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vpostpone_ms\x18\x05 \x01(\x03R\n" +
+	"postponeMsB\v\n" +
 	"\t_delay_ms\"U\n" +
 	"\n" +
 	"AckFailure\x12\x1f\n" +
@@ -3254,17 +3440,24 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\rWorkHeartbeat\x12\"\n" +
 	"\n" +
 	"timeout_ms\x18\x01 \x01(\x05H\x00R\ttimeoutMs\x88\x01\x01B\r\n" +
-	"\v_timeout_ms\"\x8a\x02\n" +
+	"\v_timeout_ms\"\xdb\x02\n" +
 	"\fWorkResponse\x12.\n" +
 	"\astarted\x18\x01 \x01(\v2\x12.mq.v1.WorkStartedH\x00R\astarted\x12.\n" +
 	"\x06locked\x18\x02 \x01(\v2\x14.mq.v1.LockedRecordsH\x00R\x06locked\x12(\n" +
 	"\x05acked\x18\x03 \x01(\v2\x10.mq.v1.AckResultH\x00R\x05acked\x127\n" +
 	"\astopped\x18\x04 \x01(\v2\x1b.mq.v1.StreamingPullStoppedH\x00R\astopped\x12.\n" +
-	"\areclaim\x18\x05 \x01(\v2\x12.mq.v1.WorkReclaimH\x00R\areclaimB\a\n" +
+	"\areclaim\x18\x05 \x01(\v2\x12.mq.v1.WorkReclaimH\x00R\areclaim\x12%\n" +
+	"\x04lost\x18\x06 \x01(\v2\x0f.mq.v1.WorkLostH\x00R\x04lost\x12(\n" +
+	"\x05alive\x18\a \x01(\v2\x10.mq.v1.WorkAliveH\x00R\x05aliveB\a\n" +
 	"\x05event\"=\n" +
 	"\vWorkStarted\x12\"\n" +
 	"\rqueue_lock_ms\x18\x03 \x01(\x05R\vqueueLockMsJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"\r\n" +
-	"\vWorkReclaim\"U\n" +
+	"\vWorkReclaim\"S\n" +
+	"\bWorkLost\x12\x1f\n" +
+	"\vlock_tokens\x18\x01 \x03(\fR\n" +
+	"lockTokens\x12&\n" +
+	"\x05cause\x18\x02 \x01(\x0e2\x10.mq.v1.LossCauseR\x05cause\"\v\n" +
+	"\tWorkAlive\"U\n" +
 	"\fStreamingAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x03R\rcorrelationId\x12\x1e\n" +
 	"\x04acks\x18\x02 \x03(\v2\n" +
@@ -3425,14 +3618,19 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"\x15\n" +
-	"\x13DeleteQueueResponse*\x9a\x01\n" +
+	"\x13DeleteQueueResponse*\xb3\x01\n" +
 	"\tAckAction\x12\x1a\n" +
 	"\x16ACK_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11ACK_ACTION_ACCEPT\x10\x01\x12\x16\n" +
 	"\x12ACK_ACTION_RELEASE\x10\x02\x12\x15\n" +
 	"\x11ACK_ACTION_REJECT\x10\x03\x12\x14\n" +
 	"\x10ACK_ACTION_RENEW\x10\x04\x12\x15\n" +
-	"\x11ACK_ACTION_RETURN\x10\x05*\x8c\x01\n" +
+	"\x11ACK_ACTION_RETURN\x10\x05\x12\x17\n" +
+	"\x13ACK_ACTION_POSTPONE\x10\x06*[\n" +
+	"\tLossCause\x12\x1a\n" +
+	"\x16LOSS_CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14LOSS_CAUSE_TIMED_OUT\x10\x01\x12\x18\n" +
+	"\x14LOSS_CAUSE_CANCELLED\x10\x02*\x8c\x01\n" +
 	"\vRecordState\x12\x1c\n" +
 	"\x18RECORD_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12RECORD_STATE_READY\x10\x01\x12\x17\n" +
@@ -3475,142 +3673,148 @@ func file_mq_v1_queue_service_proto_rawDescGZIP() []byte {
 	return file_mq_v1_queue_service_proto_rawDescData
 }
 
-var file_mq_v1_queue_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_mq_v1_queue_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_mq_v1_queue_service_proto_goTypes = []any{
 	(AckAction)(0),                 // 0: mq.v1.AckAction
-	(RecordState)(0),               // 1: mq.v1.RecordState
-	(DeathCause)(0),                // 2: mq.v1.DeathCause
-	(*LockedRecords)(nil),          // 3: mq.v1.LockedRecords
-	(*Delivery)(nil),               // 4: mq.v1.Delivery
-	(*Ack)(nil),                    // 5: mq.v1.Ack
-	(*AckFailure)(nil),             // 6: mq.v1.AckFailure
-	(*PullRequest)(nil),            // 7: mq.v1.PullRequest
-	(*PullResponse)(nil),           // 8: mq.v1.PullResponse
-	(*AcknowledgeRequest)(nil),     // 9: mq.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),    // 10: mq.v1.AcknowledgeResponse
-	(*WorkRequest)(nil),            // 11: mq.v1.WorkRequest
-	(*WorkStart)(nil),              // 12: mq.v1.WorkStart
-	(*WorkLimit)(nil),              // 13: mq.v1.WorkLimit
-	(*WorkClose)(nil),              // 14: mq.v1.WorkClose
-	(*WorkHeartbeat)(nil),          // 15: mq.v1.WorkHeartbeat
-	(*WorkResponse)(nil),           // 16: mq.v1.WorkResponse
-	(*WorkStarted)(nil),            // 17: mq.v1.WorkStarted
-	(*WorkReclaim)(nil),            // 18: mq.v1.WorkReclaim
-	(*StreamingAck)(nil),           // 19: mq.v1.StreamingAck
-	(*StreamingPullStop)(nil),      // 20: mq.v1.StreamingPullStop
-	(*StreamingPullStopped)(nil),   // 21: mq.v1.StreamingPullStopped
-	(*AckResult)(nil),              // 22: mq.v1.AckResult
-	(*PeekRequest)(nil),            // 23: mq.v1.PeekRequest
-	(*PeekResponse)(nil),           // 24: mq.v1.PeekResponse
-	(*QueuedRecord)(nil),           // 25: mq.v1.QueuedRecord
-	(*CancelRequest)(nil),          // 26: mq.v1.CancelRequest
-	(*CancelResponse)(nil),         // 27: mq.v1.CancelResponse
-	(*RedriveRequest)(nil),         // 28: mq.v1.RedriveRequest
-	(*RedriveResponse)(nil),        // 29: mq.v1.RedriveResponse
-	(*ReleaseLocksRequest)(nil),    // 30: mq.v1.ReleaseLocksRequest
-	(*ReleaseLocksResponse)(nil),   // 31: mq.v1.ReleaseLocksResponse
-	(*PurgeRequest)(nil),           // 32: mq.v1.PurgeRequest
-	(*PurgeResponse)(nil),          // 33: mq.v1.PurgeResponse
-	(*Queue)(nil),                  // 34: mq.v1.Queue
-	(*ListQueuesRequest)(nil),      // 35: mq.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),     // 36: mq.v1.ListQueuesResponse
-	(*DescribeQueueRequest)(nil),   // 37: mq.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),  // 38: mq.v1.DescribeQueueResponse
-	(*DeadLetterRoute)(nil),        // 39: mq.v1.DeadLetterRoute
-	(*QueuePartition)(nil),         // 40: mq.v1.QueuePartition
-	(*QueueConsumer)(nil),          // 41: mq.v1.QueueConsumer
-	(*ExplainQueueRequest)(nil),    // 42: mq.v1.ExplainQueueRequest
-	(*ExplainQueueResponse)(nil),   // 43: mq.v1.ExplainQueueResponse
-	(*ConfigureQueueRequest)(nil),  // 44: mq.v1.ConfigureQueueRequest
-	(*ConfigureQueueResponse)(nil), // 45: mq.v1.ConfigureQueueResponse
-	(*DeleteQueueRequest)(nil),     // 46: mq.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),    // 47: mq.v1.DeleteQueueResponse
-	nil,                            // 48: mq.v1.Queue.ConfigsEntry
-	nil,                            // 49: mq.v1.QueuePartition.DiscardedByCauseEntry
-	nil,                            // 50: mq.v1.ConfigureQueueRequest.SetEntry
-	(*TopicPartition)(nil),         // 51: mq.v1.TopicPartition
-	(*Record)(nil),                 // 52: mq.v1.Record
-	(*ItemError)(nil),              // 53: mq.v1.ItemError
-	(*timestamppb.Timestamp)(nil),  // 54: google.protobuf.Timestamp
-	(*Config)(nil),                 // 55: mq.v1.Config
-	(*HealthFinding)(nil),          // 56: mq.v1.HealthFinding
+	(LossCause)(0),                 // 1: mq.v1.LossCause
+	(RecordState)(0),               // 2: mq.v1.RecordState
+	(DeathCause)(0),                // 3: mq.v1.DeathCause
+	(*LockedRecords)(nil),          // 4: mq.v1.LockedRecords
+	(*Delivery)(nil),               // 5: mq.v1.Delivery
+	(*Ack)(nil),                    // 6: mq.v1.Ack
+	(*AckFailure)(nil),             // 7: mq.v1.AckFailure
+	(*PullRequest)(nil),            // 8: mq.v1.PullRequest
+	(*PullResponse)(nil),           // 9: mq.v1.PullResponse
+	(*AcknowledgeRequest)(nil),     // 10: mq.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),    // 11: mq.v1.AcknowledgeResponse
+	(*WorkRequest)(nil),            // 12: mq.v1.WorkRequest
+	(*WorkStart)(nil),              // 13: mq.v1.WorkStart
+	(*WorkLimit)(nil),              // 14: mq.v1.WorkLimit
+	(*WorkClose)(nil),              // 15: mq.v1.WorkClose
+	(*WorkHeartbeat)(nil),          // 16: mq.v1.WorkHeartbeat
+	(*WorkResponse)(nil),           // 17: mq.v1.WorkResponse
+	(*WorkStarted)(nil),            // 18: mq.v1.WorkStarted
+	(*WorkReclaim)(nil),            // 19: mq.v1.WorkReclaim
+	(*WorkLost)(nil),               // 20: mq.v1.WorkLost
+	(*WorkAlive)(nil),              // 21: mq.v1.WorkAlive
+	(*StreamingAck)(nil),           // 22: mq.v1.StreamingAck
+	(*StreamingPullStop)(nil),      // 23: mq.v1.StreamingPullStop
+	(*StreamingPullStopped)(nil),   // 24: mq.v1.StreamingPullStopped
+	(*AckResult)(nil),              // 25: mq.v1.AckResult
+	(*PeekRequest)(nil),            // 26: mq.v1.PeekRequest
+	(*PeekResponse)(nil),           // 27: mq.v1.PeekResponse
+	(*QueuedRecord)(nil),           // 28: mq.v1.QueuedRecord
+	(*CancelRequest)(nil),          // 29: mq.v1.CancelRequest
+	(*CancelResponse)(nil),         // 30: mq.v1.CancelResponse
+	(*RedriveRequest)(nil),         // 31: mq.v1.RedriveRequest
+	(*RedriveResponse)(nil),        // 32: mq.v1.RedriveResponse
+	(*ReleaseLocksRequest)(nil),    // 33: mq.v1.ReleaseLocksRequest
+	(*ReleaseLocksResponse)(nil),   // 34: mq.v1.ReleaseLocksResponse
+	(*PurgeRequest)(nil),           // 35: mq.v1.PurgeRequest
+	(*PurgeResponse)(nil),          // 36: mq.v1.PurgeResponse
+	(*Queue)(nil),                  // 37: mq.v1.Queue
+	(*ListQueuesRequest)(nil),      // 38: mq.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),     // 39: mq.v1.ListQueuesResponse
+	(*DescribeQueueRequest)(nil),   // 40: mq.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),  // 41: mq.v1.DescribeQueueResponse
+	(*DeadLetterRoute)(nil),        // 42: mq.v1.DeadLetterRoute
+	(*QueuePartition)(nil),         // 43: mq.v1.QueuePartition
+	(*QueueConsumer)(nil),          // 44: mq.v1.QueueConsumer
+	(*ExplainQueueRequest)(nil),    // 45: mq.v1.ExplainQueueRequest
+	(*ExplainQueueResponse)(nil),   // 46: mq.v1.ExplainQueueResponse
+	(*ConfigureQueueRequest)(nil),  // 47: mq.v1.ConfigureQueueRequest
+	(*ConfigureQueueResponse)(nil), // 48: mq.v1.ConfigureQueueResponse
+	(*DeleteQueueRequest)(nil),     // 49: mq.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),    // 50: mq.v1.DeleteQueueResponse
+	nil,                            // 51: mq.v1.Queue.ConfigsEntry
+	nil,                            // 52: mq.v1.QueuePartition.DiscardedByCauseEntry
+	nil,                            // 53: mq.v1.ConfigureQueueRequest.SetEntry
+	(*TopicPartition)(nil),         // 54: mq.v1.TopicPartition
+	(*Record)(nil),                 // 55: mq.v1.Record
+	(*ItemError)(nil),              // 56: mq.v1.ItemError
+	(*timestamppb.Timestamp)(nil),  // 57: google.protobuf.Timestamp
+	(*Config)(nil),                 // 58: mq.v1.Config
+	(*HealthFinding)(nil),          // 59: mq.v1.HealthFinding
 }
 var file_mq_v1_queue_service_proto_depIdxs = []int32{
-	51, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
-	4,  // 1: mq.v1.LockedRecords.deliveries:type_name -> mq.v1.Delivery
-	52, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
+	54, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
+	5,  // 1: mq.v1.LockedRecords.deliveries:type_name -> mq.v1.Delivery
+	55, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
 	0,  // 3: mq.v1.Ack.action:type_name -> mq.v1.AckAction
-	53, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
-	3,  // 5: mq.v1.PullResponse.locked:type_name -> mq.v1.LockedRecords
-	5,  // 6: mq.v1.AcknowledgeRequest.acks:type_name -> mq.v1.Ack
-	6,  // 7: mq.v1.AcknowledgeResponse.failures:type_name -> mq.v1.AckFailure
-	12, // 8: mq.v1.WorkRequest.start:type_name -> mq.v1.WorkStart
-	19, // 9: mq.v1.WorkRequest.ack:type_name -> mq.v1.StreamingAck
-	20, // 10: mq.v1.WorkRequest.stop:type_name -> mq.v1.StreamingPullStop
-	13, // 11: mq.v1.WorkRequest.limit:type_name -> mq.v1.WorkLimit
-	14, // 12: mq.v1.WorkRequest.close:type_name -> mq.v1.WorkClose
-	15, // 13: mq.v1.WorkRequest.heartbeat:type_name -> mq.v1.WorkHeartbeat
-	17, // 14: mq.v1.WorkResponse.started:type_name -> mq.v1.WorkStarted
-	3,  // 15: mq.v1.WorkResponse.locked:type_name -> mq.v1.LockedRecords
-	22, // 16: mq.v1.WorkResponse.acked:type_name -> mq.v1.AckResult
-	21, // 17: mq.v1.WorkResponse.stopped:type_name -> mq.v1.StreamingPullStopped
-	18, // 18: mq.v1.WorkResponse.reclaim:type_name -> mq.v1.WorkReclaim
-	5,  // 19: mq.v1.StreamingAck.acks:type_name -> mq.v1.Ack
-	6,  // 20: mq.v1.AckResult.failures:type_name -> mq.v1.AckFailure
-	1,  // 21: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
-	25, // 22: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
-	52, // 23: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
-	53, // 24: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
-	1,  // 25: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
-	54, // 26: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
-	54, // 27: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
-	2,  // 28: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
-	48, // 29: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
-	34, // 30: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
-	34, // 31: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
-	55, // 32: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
-	40, // 33: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
-	39, // 34: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
-	53, // 35: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
-	54, // 36: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
-	41, // 37: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
-	49, // 38: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
-	56, // 39: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
-	50, // 40: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
-	34, // 41: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
-	55, // 42: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
-	7,  // 43: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
-	9,  // 44: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
-	11, // 45: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
-	23, // 46: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
-	26, // 47: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
-	28, // 48: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
-	30, // 49: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
-	32, // 50: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
-	35, // 51: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
-	37, // 52: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
-	42, // 53: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
-	44, // 54: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
-	46, // 55: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
-	8,  // 56: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
-	10, // 57: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
-	16, // 58: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
-	24, // 59: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
-	27, // 60: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
-	29, // 61: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
-	31, // 62: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
-	33, // 63: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
-	36, // 64: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
-	38, // 65: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
-	43, // 66: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
-	45, // 67: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
-	47, // 68: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
-	56, // [56:69] is the sub-list for method output_type
-	43, // [43:56] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	56, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
+	4,  // 5: mq.v1.PullResponse.locked:type_name -> mq.v1.LockedRecords
+	6,  // 6: mq.v1.AcknowledgeRequest.acks:type_name -> mq.v1.Ack
+	7,  // 7: mq.v1.AcknowledgeResponse.failures:type_name -> mq.v1.AckFailure
+	13, // 8: mq.v1.WorkRequest.start:type_name -> mq.v1.WorkStart
+	22, // 9: mq.v1.WorkRequest.ack:type_name -> mq.v1.StreamingAck
+	23, // 10: mq.v1.WorkRequest.stop:type_name -> mq.v1.StreamingPullStop
+	14, // 11: mq.v1.WorkRequest.limit:type_name -> mq.v1.WorkLimit
+	15, // 12: mq.v1.WorkRequest.close:type_name -> mq.v1.WorkClose
+	16, // 13: mq.v1.WorkRequest.heartbeat:type_name -> mq.v1.WorkHeartbeat
+	18, // 14: mq.v1.WorkResponse.started:type_name -> mq.v1.WorkStarted
+	4,  // 15: mq.v1.WorkResponse.locked:type_name -> mq.v1.LockedRecords
+	25, // 16: mq.v1.WorkResponse.acked:type_name -> mq.v1.AckResult
+	24, // 17: mq.v1.WorkResponse.stopped:type_name -> mq.v1.StreamingPullStopped
+	19, // 18: mq.v1.WorkResponse.reclaim:type_name -> mq.v1.WorkReclaim
+	20, // 19: mq.v1.WorkResponse.lost:type_name -> mq.v1.WorkLost
+	21, // 20: mq.v1.WorkResponse.alive:type_name -> mq.v1.WorkAlive
+	1,  // 21: mq.v1.WorkLost.cause:type_name -> mq.v1.LossCause
+	6,  // 22: mq.v1.StreamingAck.acks:type_name -> mq.v1.Ack
+	7,  // 23: mq.v1.AckResult.failures:type_name -> mq.v1.AckFailure
+	2,  // 24: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
+	28, // 25: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
+	55, // 26: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
+	56, // 27: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
+	2,  // 28: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
+	57, // 29: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
+	57, // 30: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
+	3,  // 31: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
+	51, // 32: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
+	37, // 33: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
+	37, // 34: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
+	58, // 35: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
+	43, // 36: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
+	42, // 37: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
+	56, // 38: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
+	57, // 39: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
+	44, // 40: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
+	52, // 41: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
+	59, // 42: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
+	53, // 43: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
+	37, // 44: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
+	58, // 45: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
+	8,  // 46: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
+	10, // 47: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
+	12, // 48: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
+	26, // 49: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
+	29, // 50: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
+	31, // 51: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
+	33, // 52: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
+	35, // 53: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
+	38, // 54: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
+	40, // 55: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
+	45, // 56: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
+	47, // 57: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
+	49, // 58: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
+	9,  // 59: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
+	11, // 60: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
+	17, // 61: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
+	27, // 62: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
+	30, // 63: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
+	32, // 64: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
+	34, // 65: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
+	36, // 66: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
+	39, // 67: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
+	41, // 68: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
+	46, // 69: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
+	48, // 70: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
+	50, // 71: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
+	59, // [59:72] is the sub-list for method output_type
+	46, // [46:59] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_queue_service_proto_init() }
@@ -3640,19 +3844,21 @@ func file_mq_v1_queue_service_proto_init() {
 		(*WorkResponse_Acked)(nil),
 		(*WorkResponse_Stopped)(nil),
 		(*WorkResponse_Reclaim)(nil),
+		(*WorkResponse_Lost)(nil),
+		(*WorkResponse_Alive)(nil),
 	}
-	file_mq_v1_queue_service_proto_msgTypes[25].OneofWrappers = []any{}
 	file_mq_v1_queue_service_proto_msgTypes[27].OneofWrappers = []any{}
 	file_mq_v1_queue_service_proto_msgTypes[29].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[36].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[37].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[31].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[38].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_queue_service_proto_rawDesc), len(file_mq_v1_queue_service_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   48,
+			NumEnums:      4,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -68,7 +68,7 @@ async fn dead_letters_are_explained_listed_redriven_and_purged() {
         lock_tokens,
         action: AckAction::Reject.into(),
         reason: "bad\x1b".into(),
-        delay_ms: None,
+        ..Ack::default()
     });
     worker.close().await.unwrap();
 

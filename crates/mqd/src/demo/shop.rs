@@ -155,7 +155,12 @@ impl Shop {
                     false => (AckAction::Accept, ""),
                 };
                 let (action, reason) = (action.into(), reason.to_owned());
-                worker.acknowledge(v1::Ack { lock_tokens: vec![lock_token], action, reason, delay_ms: None });
+                worker.acknowledge(v1::Ack {
+                    lock_tokens: vec![lock_token],
+                    action,
+                    reason,
+                    ..v1::Ack::default()
+                });
             }
         }
     }

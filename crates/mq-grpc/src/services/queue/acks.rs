@@ -85,7 +85,7 @@ fn verdict(action: i32) -> Result<Verdict, Error> {
         Ok(v1::AckAction::Reject) => Ok(Verdict::Reject),
         Ok(v1::AckAction::Renew) => Ok(Verdict::Renew),
         Ok(v1::AckAction::Return) => Ok(Verdict::Return),
-        Ok(v1::AckAction::Unspecified) | Err(_) => {
+        Ok(v1::AckAction::Unspecified | v1::AckAction::Postpone) | Err(_) => {
             Err(invalid("action", "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW or RETURN"))
         }
     }
