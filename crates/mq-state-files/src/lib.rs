@@ -12,4 +12,4 @@ mod state;
 pub use import::{Import, Step, catch_up_as_administrator, on_own_thread};
 pub use place::Place;
 pub use report::Report;
-pub use state::{StateOptions, check_state, export_state};
+pub use state::{StateOptions, change_topic, check_state, delete_user, export_state, put_user};

@@ -1,7 +1,7 @@
 //! Compares a state file with the cluster, and turns the differences into steps.
 //!
 //! Reading order: `actions` (the changes and their order), `step`, `plan_topics`, `plan_access` with `resource`,
-//! `plan_removals`, `export`.
+//! `plan_removals`, `export`, `single`.
 
 mod actions;
 mod export;
@@ -9,9 +9,11 @@ mod plan_access;
 mod plan_removals;
 mod plan_topics;
 mod resource;
+mod single;
 mod step;
 
 pub use export::export_state;
+pub use single::{change_topic, delete_user, put_user};
 
 use crate::import::{Import, catch_up_as_administrator, on_own_thread};
 use crate::place::Place;

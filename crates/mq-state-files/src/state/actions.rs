@@ -200,6 +200,9 @@ impl UserChange {
                 let wanted = self.roles.as_ref().unwrap_or(&user.roles);
                 let grant = Vec::from_iter(wanted.iter().filter(|role| !user.has_role(role)).cloned());
                 let revoke = Vec::from_iter(user.roles.iter().filter(|role| !wanted.contains(role)).cloned());
+                if password.is_none() && grant.is_empty() && revoke.is_empty() {
+                    return Ok(());
+                }
                 Change::AlterUser(AlterUser { name, password, grant, revoke, ..AlterUser::default() }.into())
             }
         };

@@ -9,11 +9,10 @@ use super::{catch_up, until_done};
 use crate::config::{Config, Declared, DeclaredTopic, DeclaredUser};
 use anyhow::{Context, ensure};
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMIN_ROLE, AlterUser, Change, CreateUser, User};
+use mq_broker::access::{ADMIN_ROLE, User};
 use mq_broker::api::Error;
 use mq_broker::auth::{Hash, Password};
 use mq_broker::controller::Request;
-use mq_types::ErrorReason;
 use std::collections::BTreeMap;
 
 /// The file in the data directory that has the [`Remembered`] variables.
@@ -129,8 +128,7 @@ async fn apply_users(
     }
     let listed_before = before.into_iter().flat_map(Entries::keys);
     for name in listed_before.filter(|name| !wanted.iter().any(|user| user.name == **name)) {
-        let delete = || session.access().change(Change::DeleteUser(name.clone()), false);
-        let deleted = tolerate(until_done(delete).await, ErrorReason::UnknownUser);
+        let deleted = until_done(|| mq_state_files::delete_user(session, name)).await;
         deleted.with_context(|| {
             format!("could not delete the user {name:?}, whom the service no longer lists")
         })?;
@@ -138,29 +136,13 @@ async fn apply_users(
     Ok(())
 }
 
-/// Keeps the stored keys of an unchanged password, so that the user's connections to other brokers stay open.
+/// A service decides only on the role `admin`, so a user keeps its others.
 async fn put_user(session: &BrokerSession, user: &DeclaredUser) -> Result<(), Error> {
-    let access = session.access().all()?;
-    let existing = access.users.get(&user.name).filter(|it| !it.is_placeholder());
-    let stored = existing.and_then(|it| it.password.clone());
-    let password =
-        session.authority().derive_keys_if_changed(Password::imported(&user.password)?, stored).await;
-
-    let name = user.name.clone();
-    let role_if = |applies: bool| Vec::from_iter(applies.then(|| ADMIN_ROLE.to_owned()));
-    let change = match existing.map(|it| it.has_role(ADMIN_ROLE)) {
-        None => {
-            let roles = role_if(user.is_administrator);
-            Change::CreateUser(CreateUser { name, password, roles, ..CreateUser::default() }.into())
-        }
-        Some(has_role) if has_role == user.is_administrator && password.is_none() => return Ok(()),
-        Some(has_role) => {
-            let grant = role_if(user.is_administrator && !has_role);
-            let revoke = role_if(!user.is_administrator && has_role);
-            Change::AlterUser(AlterUser { name, password, grant, revoke, ..AlterUser::default() }.into())
-        }
-    };
-    tolerate(session.access().change(change, false).await, ErrorReason::UserExists)
+    let mut roles =
+        session.image().access.users.get(&user.name).map(|it| it.roles.clone()).unwrap_or_default();
+    roles.retain(|role| role != ADMIN_ROLE);
+    roles.extend(user.is_administrator.then(|| ADMIN_ROLE.to_owned()));
+    mq_state_files::put_user(session, &user.name, Password::imported(&user.password)?, roles).await
 }
 
 /// An existing topic is left as it is, as in the original image.
@@ -179,10 +161,5 @@ async fn create_topic(session: &BrokerSession, config: &Config, topic: &Declared
         configs: topic.configs.clone(),
         validate_only: false,
     };
-    tolerate(session.change_metadata(request).await.map(drop), ErrorReason::TopicExists)
-}
-
-/// Another broker of the cluster may have just made the same change.
-fn tolerate(result: Result<(), Error>, reason: ErrorReason) -> Result<(), Error> {
-    result.or_else(|error| if error.reason() == reason { Ok(()) } else { Err(error) })
+    mq_state_files::change_topic(session, request).await
 }
