@@ -56,16 +56,9 @@ fn peer_secret(config: &Config) -> anyhow::Result<Option<Secret>> {
     if config.peer.seeds.is_empty() {
         return Ok(None);
     }
-    Ok(initial_password(config).map(|text| Secret::derive(&text, SecretSource::InitialPassword)))
-}
-
-/// An unreadable file is no error here, because an operator may delete it once the cluster has users.
-fn initial_password(Config { security, .. }: &Config) -> Option<String> {
-    if !security.initial_password.is_empty() {
-        return Some(security.initial_password.clone());
-    }
-    let file = path(&security.initial_password_file).or_else(|| path(&security.admin_password_file))?;
-    Password::read_text(&file).ok()
+    // An unreadable file is no error here, because an operator may delete it once the cluster has users.
+    let password = config.first_administrator().and_then(|(_, password)| password.read().ok());
+    Ok(password.map(|text| Secret::derive(&text, SecretSource::InitialPassword)))
 }
 
 /// The hosts that clients are told to connect to. Clients of a plaintext listener need no certificate.

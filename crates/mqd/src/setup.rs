@@ -10,12 +10,10 @@ mod protection;
 mod state_file;
 mod variables;
 
-use crate::config::markers::Marker;
-use crate::config::{Config, Declared};
+use crate::config::{Config, Declared, first_start};
 use anyhow::Context;
 use mq_broker::api::Error;
 use mq_broker::{Broker, BrokerSession, Session};
-use mq_exchanges::{Exchanges, VirtualHost};
 use mq_types::{ErrorReason, QuorumId};
 use std::time::Duration;
 
@@ -29,7 +27,7 @@ pub(crate) fn mark_new_directory(config: &Config) -> anyhow::Result<()> {
         return Ok(());
     }
     let data_dir = &config.broker.data_dir;
-    let marked = Marker::FirstStart.set_if_new(data_dir);
+    let marked = first_start::mark_if_new(data_dir);
     marked.with_context(|| format!("could not write to {} (broker.data_dir)", data_dir.display()))
 }
 
@@ -41,7 +39,7 @@ pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -
     // A new broker may also join a cluster that is in use.
     let image = session.image();
     let is_unused = image.next_quorum <= QuorumId::FIRST_PARTITION.0 && image.coordinators_topic.is_none();
-    let is_founding = is_unused && Marker::FirstStart.holds(&config.broker.data_dir);
+    let is_founding = is_unused && first_start::is_pending(&config.broker.data_dir);
 
     first_user::create(&session, config).await?;
     state_file::apply(broker, &session, config, declared, is_founding).await?;
@@ -49,7 +47,7 @@ pub(crate) async fn run(broker: &Broker, config: &Config, declared: &Declared) -
         variables::apply(&session, config, declared).await?;
     }
     protection::check(&session, config, declared).await?;
-    Marker::FirstStart.remove(&config.broker.data_dir).context("could not complete the first start")
+    first_start::complete(&config.broker.data_dir).context("could not complete the first start")
 }
 
 fn may_pass(error: &Error) -> bool {
@@ -58,8 +56,7 @@ fn may_pass(error: &Error) -> bool {
 
 /// Waits until this broker's metadata has all that the controller has committed. That of a joining broker may lag.
 async fn catch_up(session: &BrokerSession) -> anyhow::Result<()> {
-    let host = VirtualHost::open(&Exchanges::of(session)?, session, "");
-    until_done(|| host.catch_up()).await.context("could not read the cluster's metadata")
+    until_done(|| session.catch_up()).await.context("could not read the cluster's metadata")
 }
 
 /// Repeats a change until it succeeds or is refused for good.

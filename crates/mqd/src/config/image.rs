@@ -1,7 +1,7 @@
 //! Finds values of the file that undo an image's defaults by mistake. A copy of the example file does so: it sets every
 //! key, to values that suit a broker outside a container.
 
-use super::markers::has_broker;
+use super::first_start::has_broker;
 use super::message::shown;
 use super::{Config, LoadedConfig, Source};
 

@@ -11,10 +11,10 @@ pub(crate) mod declare;
 mod drop_in;
 pub(crate) mod environment;
 mod file;
+pub(crate) mod first_start;
 mod image;
 mod key;
 mod log_level;
-pub(crate) mod markers;
 mod message;
 mod print;
 mod setting;
@@ -31,8 +31,8 @@ use setting::{Setting, Source};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
-pub(crate) use table::Config;
 use table::KEYS;
+pub(crate) use table::{Config, InitialPassword};
 
 /// The smallest memory limit that a broker works with.
 pub(crate) const MEMORY_BYTES_MIN: u64 = 128 << 20;

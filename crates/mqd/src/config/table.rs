@@ -5,7 +5,10 @@
 
 use super::declare::Key;
 use super::key::Field;
+use mq_broker::auth::Password;
+use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::LazyLock;
 
 mod admin;
@@ -78,13 +81,39 @@ pub(super) fn is_section(name: &str) -> bool {
     KEYS.iter().any(|key| key.split().0 == name)
 }
 
+/// Where the first administrator's password is.
+pub(crate) enum InitialPassword<'a> {
+    Text(&'a str),
+    File(&'a str),
+}
+
+impl InitialPassword<'_> {
+    pub(crate) fn read(&self) -> io::Result<String> {
+        match *self {
+            InitialPassword::Text(text) => Ok(text.to_owned()),
+            InitialPassword::File(file) => Password::read_text(Path::new(file)),
+        }
+    }
+}
+
 impl Config {
     /// Whether the configuration gives a first administrator, and so turns enforcement on.
     pub(crate) fn has_initial_password(&self) -> bool {
+        self.first_administrator().is_some()
+    }
+
+    /// The name of the first administrator, and where its password is.
+    pub(crate) fn first_administrator(&self) -> Option<(&str, InitialPassword<'_>)> {
         let security = &self.security;
-        let sources =
-            [&security.initial_password, &security.initial_password_file, &security.admin_password_file];
-        sources.iter().any(|source| !source.is_empty())
+        if !security.initial_password.is_empty() {
+            Some((&security.initial_user, InitialPassword::Text(&security.initial_password)))
+        } else if !security.initial_password_file.is_empty() {
+            Some((&security.initial_user, InitialPassword::File(&security.initial_password_file)))
+        } else if !security.admin_password_file.is_empty() {
+            Some(("admin", InitialPassword::File(&security.admin_password_file)))
+        } else {
+            None
+        }
     }
 
     /// Whether the broker enforces ACLs in every mode, because other machines can reach it.

@@ -1,52 +1,38 @@
 //! Creates the first administrator of a cluster from the configuration.
 
-use super::{may_pass, pause};
-use crate::config::Config;
+use super::until_done;
+use crate::config::{Config, InitialPassword};
 use anyhow::Context;
 use mq_broker::BrokerSession;
 use mq_broker::access::{ADMIN_ROLE, Change, CreateUser, Mode};
 use mq_broker::auth::Password;
-use std::path::Path;
-
-/// The user of `security.admin_password_file`.
-const ADMINISTRATOR: &str = "admin";
 
 /// Does nothing if the cluster has users. A password file is then not even read.
 pub(super) async fn create(session: &BrokerSession, config: &Config) -> anyhow::Result<()> {
-    while session.image().access.users.is_empty() {
-        let Some((name, password)) = credentials(config)? else { break };
-        let create = CreateUser {
-            name: name.to_owned(),
-            password: Some(session.authority().derive_keys(password).await),
-            roles: vec![ADMIN_ROLE.to_owned()],
-            initial_mode: Some(Mode::Enforce.into()),
-            ..CreateUser::default()
-        };
-        match session.access().change(Change::CreateUser(create.into()), false).await {
-            Err(error) if may_pass(&error) => pause().await,
-            created => created.context("could not create the first administrator")?,
+    let has_users = || !session.image().access.users.is_empty();
+    let Some((name, source)) = config.first_administrator().filter(|_| !has_users()) else { return Ok(()) };
+    let password = source.read().map_err(anyhow::Error::from).and_then(initial_password);
+    let password = password.with_context(|| match source {
+        InitialPassword::Text(_) => "could not create the first administrator".to_owned(),
+        InitialPassword::File(file) => {
+            format!("could not create the first administrator with the password in {file}")
         }
-    }
-    Ok(())
-}
+    })?;
 
-fn credentials(config: &Config) -> anyhow::Result<Option<(&str, Password)>> {
-    let security = &config.security;
-    let read = |file: &str| {
-        let password =
-            Password::read_text(Path::new(file)).map_err(anyhow::Error::from).and_then(initial_password);
-        password
-            .with_context(|| format!("could not create the first administrator with the password in {file}"))
+    let user = CreateUser {
+        name: name.to_owned(),
+        password: Some(session.authority().derive_keys(password).await),
+        roles: vec![ADMIN_ROLE.to_owned()],
+        initial_mode: Some(Mode::Enforce.into()),
+        ..CreateUser::default()
     };
-    Ok(Some(if !security.initial_password.is_empty() {
-        (&security.initial_user, initial_password(security.initial_password.clone())?)
-    } else if !security.initial_password_file.is_empty() {
-        (&security.initial_user, read(&security.initial_password_file)?)
-    } else if !security.admin_password_file.is_empty() {
-        (ADMINISTRATOR, read(&security.admin_password_file)?)
-    } else {
-        return Ok(None);
-    }))
+    let create = || async {
+        if has_users() {
+            return Ok(());
+        }
+        session.access().change(Change::CreateUser(user.clone().into()), false).await
+    };
+    until_done(create).await.context("could not create the first administrator")
 }
 
 /// Accepts a short password too, since the clients of a replaced service already have it.

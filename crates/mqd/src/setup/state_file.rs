@@ -31,7 +31,10 @@ pub(super) async fn apply(
         return Ok(());
     }
 
-    let applied = read_and_apply(session, config, path, is_founding).await;
+    let text = read(path);
+    let has_first_users = !session.authority().checks_logins() && text.as_deref().is_ok_and(has_users);
+    let is_required = is_founding || declared.has_definitions || has_first_users;
+    let applied = async { apply_text(session, config, path, text?, is_founding).await }.await;
     let name = format!("{} (cluster.state_file)", path.display());
     let message = match applied.with_context(|| format!("could not apply {name}")) {
         Ok(Outcome::Current) => return Ok(()),
@@ -39,9 +42,7 @@ pub(super) async fn apply(
             "{name} is not applied, because the cluster has applied another version since this one; to return to this \
              version, apply it with mqctl"
         ),
-        Err(error) if is_founding || declared.has_definitions || lacks_users_of(session, path) => {
-            return Err(error);
-        }
+        Err(error) if is_required => return Err(error),
         Err(error) => format!("{error:#}"),
     };
     tracing::warn!("{message}");
@@ -49,16 +50,12 @@ pub(super) async fn apply(
     Ok(())
 }
 
-/// True if the file has users, while the cluster has none and is open.
-fn lacks_users_of(session: &BrokerSession, path: &Path) -> bool {
-    let has_users = |text: String| {
-        if is_json(&text) {
-            serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|file| !file["users"][0].is_null())
-        } else {
-            StateFile::parse(text.as_bytes()).is_ok_and(|file| !file.users.is_empty())
-        }
-    };
-    !session.authority().checks_logins() && read(path).is_ok_and(has_users)
+fn has_users(text: &str) -> bool {
+    if is_json(text) {
+        serde_json::from_str::<serde_json::Value>(text).is_ok_and(|file| !file["users"][0].is_null())
+    } else {
+        StateFile::parse(text.as_bytes()).is_ok_and(|file| !file.users.is_empty())
+    }
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
@@ -66,14 +63,13 @@ fn read(path: &Path) -> anyhow::Result<String> {
     Ok(mq_types::text::decode(&bytes)?)
 }
 
-async fn read_and_apply(
+async fn apply_text(
     session: &BrokerSession,
     config: &Config,
     path: &Path,
+    text: String,
     is_founding: bool,
 ) -> anyhow::Result<Outcome> {
-    let text = read(path)?;
-
     let mut options = StateOptions::default();
     let command = if is_json(&text) { "definitions import --skip-unsupported" } else { "apply" };
     if !is_json(&text) {

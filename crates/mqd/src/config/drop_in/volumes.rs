@@ -1,7 +1,7 @@
 //! Finds a volume at the data path of a replaced service. mq would leave it unused, and lose its data with the container.
 
 use super::translation::Translation;
-use crate::config::markers::has_broker;
+use crate::config::first_start::has_broker;
 use crate::config::message::shown;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
