@@ -10,7 +10,7 @@ use crate::security::{Security, SocketFile, path};
 use crate::slow_start::{self, Opened};
 use crate::telemetry::LogLevelHandle;
 use anyhow::{Context, anyhow};
-use mq_broker::Broker;
+use mq_broker::{Broker, DataDirError, StartError};
 use mq_grpc::Grpc;
 use mq_http::Listener;
 use mq_port::Pool;
@@ -82,7 +82,8 @@ impl RunningBroker {
         let begun = Instant::now();
         let options = broker_options(config, grpc_address, &bound, peer_address, files, security);
         let start = async {
-            let broker = Broker::start_reporting(options, peer_listener, admin.progress.clone()).await?;
+            let broker = Broker::start_reporting(options, peer_listener, admin.progress.clone()).await;
+            let broker = broker.map_err(|error| explain_start_error(config, error))?;
             let exchanges = Arc::clone(exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker)));
             tokio::select! {
                 done = crate::setup::run(&broker, config, declared) => done?,
@@ -379,6 +380,23 @@ fn whole_ms(span: Duration) -> u64 {
 
 fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).expect("mq is built for 64-bit systems")
+}
+
+/// Each service of a converted Kafka cluster may have run as broker 1 of a cluster of its own. The usual advice, to start it
+/// with that id, would keep the clusters separate.
+fn explain_start_error(config: &Config, error: StartError) -> anyhow::Error {
+    match error {
+        StartError::DataDir(DataDirError::OtherBroker { path, recorded: BrokerId(1), asked })
+            if config.broker.drop_in && !config.peer.seeds.is_empty() =>
+        {
+            anyhow!(
+                "{} belongs to broker 1, perhaps of a separate cluster, and this service is broker {asked}; give the \
+                 service a new volume, and copy the records of a separate cluster with `mqctl mirror`",
+                path.display()
+            )
+        }
+        error => error.into(),
+    }
 }
 
 #[cfg(test)]

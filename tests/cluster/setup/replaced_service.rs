@@ -182,3 +182,12 @@ fn services_with_the_same_voters_form_one_cluster() {
         });
     }
 }
+
+#[test]
+fn a_voter_with_the_volume_of_a_separate_cluster_is_told_to_replace_it() {
+    let root = scratch();
+    drop(start(root.path(), OPEN));
+    let voters = [1, 2, 3].map(|id| format!("{id}@{}", free_address())).join(",");
+    let variables = format!("{OPEN} KAFKA_NODE_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS={voters}");
+    fails_to_start(root.path(), &variables, "give the service a new volume");
+}
