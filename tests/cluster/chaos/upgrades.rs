@@ -8,7 +8,7 @@ use mq_proto::v1;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scratch};
-use mq_tests::secured::{mqctl, stdout};
+use mq_tests::secured::mqctl;
 use mq_types::{Level, Levels};
 use mq_wait::require;
 use std::net::SocketAddr;
@@ -50,9 +50,13 @@ fn the_released_build_is_upgraded_and_rolled_back_although_its_level_was_never_r
     let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
     let dir = mq_tests::fixture::unpack("format-2/three.tar.gz");
     let mut cluster = cluster_of(dir.path(), &released);
-    cluster.start_all();
-    // The load does not log in.
-    stdout(&mqctl(&format!("{} auth open", cluster.local_option(0))));
+    // The fixture enforces logins, which neither the load nor the check of readiness has.
+    (0..BROKERS).for_each(|broker| cluster.start(broker));
+    cluster.wait_for(|cluster| {
+        let opened = mqctl(&format!("{} auth open", cluster.local_option(0)));
+        require(opened.status.success(), String::from_utf8_lossy(&opened.stderr))
+    });
+    cluster.wait_until_ready();
     cluster.stop_all();
     drop(cluster);
 
