@@ -175,7 +175,7 @@ fn arguments_that_make_no_sense_are_usage_errors_that_say_what_to_write() {
         (&["produce", "t", "--record-size", "39B"], "write 40 B to 16.0 MiB"),
         (&["produce", "t", "--record-size", "much"], "is no size: write e.g."),
         (&["produce", "t", "--for", "0s"], "write more than nothing"),
-        (&["produce", "t", "--for", "ten"], "write e.g. 10s"),
+        (&["produce", "t", "--for", "ten"], "expected a duration such as 500ms"),
         (&["produce", "t", "--partitions", "3"], "--create"),
         (&["produce", "t", "--rate", "0"], "0 is not in 1..="),
         (&["consume", "t", "--from", "here"], "is not an offset"),
