@@ -6,8 +6,8 @@ import (
 	mqv1 "mq/v1"
 )
 
-// maxAckTokens is the broker's limit for one request.
-const maxAckTokens = 10_000
+// maxAckTokens keeps a request below 1 MB, even if each token has a reason of its own.
+const maxAckTokens = 1_000
 
 // acks holds a worker's acknowledgements until the broker has answered them.
 type acks struct {
@@ -22,16 +22,18 @@ type acks struct {
 type ack struct {
 	token    []byte
 	decision decision
+	// renewal is set if the decision is RENEW.
+	renewal *renewal
 }
 
-func (a *acks) add(token []byte, decision decision) {
-	a.unsent = append(a.unsent, ack{token, decision})
-}
-
+func (a *acks) add(ack ack)      { a.unsent = append(a.unsent, ack) }
 func (a *acks) isInFlight() bool { return len(a.sent) > 0 }
 func (a *acks) isEmpty() bool    { return len(a.unsent)+len(a.sent)+len(a.refused) == 0 }
 
 func (a *acks) send(send func(*mqv1.WorkRequest)) {
+	// A renewal behind its job's outcome would be refused, and the refusal would be taken for that of the outcome.
+	a.unsent = slices.DeleteFunc(a.unsent, func(ack ack) bool { return ack.renewal != nil && ack.renewal.lock.Err() != nil })
+
 	for chunk := range slices.Chunk(a.unsent, maxAckTokens) {
 		a.lastID++
 		request := &mqv1.StreamingAck{CorrelationId: a.lastID}
@@ -52,8 +54,9 @@ func (a *acks) send(send func(*mqv1.WorkRequest)) {
 	a.unsent = nil
 }
 
-// answered takes the result of all requests up to one. It returns an error if a job's outcome was refused for good.
-func (a *acks) answered(result *mqv1.AckResult) (lost *Error) {
+// answered takes the result of all requests up to one. It calls settled for each acknowledgement that need not be repeated, with
+// the error if that was refused.
+func (a *acks) answered(result *mqv1.AckResult, settled func(ack, *Error)) {
 	failures := map[string]*Error{}
 	for _, failure := range result.Failures {
 		err := itemError(failure.Error)
@@ -66,13 +69,12 @@ func (a *acks) answered(result *mqv1.AckResult) (lost *Error) {
 		for _, ack := range a.sent[0] {
 			if err := failures[string(ack.token)]; err != nil && err.Transient {
 				a.refused = append(a.refused, ack)
-			} else if err != nil && ack.decision != giveBack {
-				lost = err
+			} else {
+				settled(ack, err)
 			}
 		}
 		a.sent = a.sent[1:]
 	}
-	return lost
 }
 
 func (a *acks) retryRefused() {
@@ -91,7 +93,7 @@ func (a *acks) retryAll() {
 func (a *acks) heldTokens() [][]byte {
 	var tokens [][]byte
 	for _, ack := range a.all() {
-		if ack.decision != giveBack {
+		if ack.decision != giveBack && ack.renewal == nil {
 			tokens = append(tokens, ack.token)
 		}
 	}

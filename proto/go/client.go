@@ -25,20 +25,16 @@ const windowBytes = 4 << 20
 // for concurrent use.
 type Client struct {
 	config  Config
-	brokers []broker
+	brokers []*broker
 	// preferred is the index of the broker at which a request begins.
 	preferred atomic.Int32
-	ledger    *ledger
 	producer  *producer
+	// ledger has the sends that belong to no handler.
+	ledger ledger
 
 	// lifetime ends when the client is closed.
 	lifetime context.Context
 	end      context.CancelFunc
-}
-
-type broker struct {
-	address string
-	conn    *grpc.ClientConn
 }
 
 // NewClient checks the config. Connections are opened when they are first needed.
@@ -47,17 +43,16 @@ func NewClient(config Config) (*Client, error) {
 		return nil, err
 	}
 
-	c := &Client{config: config, ledger: newLedger()}
+	c := &Client{config: config}
 	c.lifetime, c.end = context.WithCancel(context.Background())
 	c.producer = newProducer(c)
 	for _, address := range config.Brokers {
-		// With passthrough, each connection attempt resolves the name again, as a restarted container requires.
-		conn, err := grpc.NewClient("passthrough:///"+address, dialOptions(config)...)
+		broker, err := newBroker(address, dialOptions(config))
 		if err != nil {
 			c.disconnect()
-			return nil, invalid("%s: %v", address, err)
+			return nil, err
 		}
-		c.brokers = append(c.brokers, broker{address, conn})
+		c.brokers = append(c.brokers, broker)
 	}
 	return c, nil
 }
@@ -82,36 +77,54 @@ func dialOptions(config Config) []grpc.DialOption {
 	}
 }
 
-// Close waits for unconfirmed records for up to Config.Timeout, and closes the connections. It returns the same errors as
-// [Client.Flush]. Stop consumers and workers first, or their last records are delivered again.
+// Close waits for unconfirmed records for up to Config.Timeout, and closes the connections. It returns the first failure of a
+// send outside handlers that neither [Pending.Wait] nor [Client.Flush] has returned. Stop consumers and workers first, or their
+// last records are delivered again.
 func (c *Client) Close() error {
-	c.producer.close()
 	giveUp := time.AfterFunc(c.config.Timeout, c.end)
 	defer giveUp.Stop()
 	defer c.disconnect()
-	return c.Flush(context.Background())
+
+	c.producer.close()
+	return c.ledger.outcome().asError()
 }
 
 func (c *Client) disconnect() {
 	c.end()
 	for _, broker := range c.brokers {
-		_ = broker.conn.Close() // fails only if it was closed before
+		broker.close()
 	}
 }
 
-// Conn returns a connection for the generated stubs in mq/v1. Its calls are authenticated, but are not retried.
+// Conn returns a connection for the generated stubs in mq/v1. Its calls have the metadata of their contexts, except
+// that they are always authenticated as the client. They are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface { return stubConn{c} }
 
 type stubConn struct{ client *Client }
 
 func (s stubConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	return s.client.newRetry().invoke(ctx, method, request, response, options...).asError()
+	return s.client.newLongRetry().invoke(withoutLogin(ctx), method, request, response, options...).asError()
 }
 
 func (s stubConn) NewStream(ctx context.Context, kind *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	stream, err := s.client.newRetry().newStream(ctx, kind, method, options...)
+	stream, err := s.client.newLongRetry().newStream(withoutLogin(ctx), kind, method, options...)
 	return stream, err.asError()
 }
+
+// withoutLogin removes credentials that the caller forwards to other services. A broker would take them for the client's.
+func withoutLogin(ctx context.Context) context.Context {
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	headers.Delete("authorization")
+	return metadata.NewOutgoingContext(ctx, headers)
+}
+
+// withoutValues ends with its context, but hides the caller's gRPC metadata and other values from the client's own calls.
+type withoutValues struct{ context.Context }
+
+func (withoutValues) Value(any) any { return nil }
+
+// AfterFunc spares each derived context a goroutine.
+func (w withoutValues) AfterFunc(f func()) func() bool { return context.AfterFunc(w.Context, f) }
 
 // authorize adds the client's credentials to a request.
 func (c *Client) authorize(ctx context.Context) (context.Context, *Error) {
@@ -123,7 +136,7 @@ func (c *Client) authorize(ctx context.Context) (context.Context, *Error) {
 		return ctx, nil
 	}
 
-	token, err := c.config.Token(ctx)
+	token, err := c.config.Token(withoutValues{ctx})
 	if err != nil {
 		return nil, &Error{Reason: errTokenFailed, Message: "the token function failed: " + err.Error(), Transient: true, cause: err}
 	}

@@ -51,6 +51,11 @@ type Config struct {
 	// BufferBytes limits the memory of unconfirmed records. Send blocks while the buffer is full. The default is 32 MiB.
 	BufferBytes int64
 
+	// SendHook and HandlerHook run around each send and each handler, for tracing or metrics. The module mq/mqotel has both for
+	// OpenTelemetry.
+	SendHook    SendHook
+	HandlerHook HandlerHook
+
 	// Logger reports reconnections and failures that no call returns. The default is [slog.Default].
 	Logger *slog.Logger
 }

@@ -2,6 +2,7 @@ package mq
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -22,6 +23,9 @@ type ConsumerConfig struct {
 	RebalanceTimeout time.Duration
 	// MaxRecords limits the size of a batch. By default, the broker adapts it to the handler's speed.
 	MaxRecords int32
+	// OnError can retry, skip or dead-letter a record whose handler has failed. By default, the consumer ends. Process does not
+	// take it.
+	OnError ErrorHandler
 }
 
 func (c ConsumerConfig) message() (*mqv1.ReceiveStart, *Error) {
@@ -37,8 +41,25 @@ func (c ConsumerConfig) message() (*mqv1.ReceiveStart, *Error) {
 
 // A Consumer is a member of a consumer group. It gets the records of its partitions in order, each at least once.
 type Consumer struct {
-	member *member
-	close  func()
+	member  *member
+	onError ErrorHandler
+	close   func()
+}
+
+type recordHandler = func(context.Context, Record) error
+
+// A failedRecord is the latest record of a partition whose handler has failed.
+type failedRecord struct {
+	offset        int64
+	failuresCount int
+	retryAt       time.Time
+}
+
+// A handlerCall is the handling of one record of a batch.
+type handlerCall struct {
+	context handlerContext
+	index   int
+	err     error
 }
 
 // NewConsumer joins a group, and waits for a broker until ctx ends. When it returns, the group's position is fixed, so
@@ -49,7 +70,7 @@ func (c *Client) NewConsumer(ctx context.Context, config ConsumerConfig) (*Consu
 		return nil, refused
 	}
 	member := newMember(c, start)
-	consumer := &Consumer{member: member, close: sync.OnceFunc(func() { close(member.closing) })}
+	consumer := &Consumer{member: member, onError: config.OnError, close: sync.OnceFunc(func() { close(member.closing) })}
 	go member.run()
 
 	var err error
@@ -106,15 +127,15 @@ func (c *Client) awaitOffsets(ctx context.Context, config ConsumerConfig) error 
 // errors are transient, and closes the consumer before it returns.
 //
 // When ctx ends, Run lets the handler finish, commits, and returns nil. The handler's own context is not cancelled. An error
-// of the handler ends Run too, and the group gets that record again.
+// of the handler ends Run with a [RecordError], unless ConsumerConfig.OnError decides otherwise.
 func (c *Consumer) Run(ctx context.Context, handler func(context.Context, Record) error) error {
+	defer c.close() // also if the handler panics
+	handler = c.member.client.hookRecords(c.member.start.Group, handler)
 	var err error
 	for isOpen := true; isOpen && err == nil && ctx.Err() == nil; {
 		select {
 		case batch := <-c.member.batches:
-			var finishedCount int
-			finishedCount, err = c.handle(ctx, batch, handler)
-			c.member.progress <- finishedCount
+			err = c.handle(ctx, batch, handler)
 		case <-c.member.ended:
 			isOpen = false
 		case <-ctx.Done():
@@ -127,26 +148,82 @@ func (c *Consumer) Run(ctx context.Context, handler func(context.Context, Record
 	return err
 }
 
-// handle returns how many records of the batch may be committed.
-func (c *Consumer) handle(ctx context.Context, batch *batch, handler func(context.Context, Record) error) (int, error) {
-	ledger := c.member.client.ledger
-	before := ledger.mark()
+// handle runs the first records of a batch, and tells the member how many may be committed.
+func (c *Consumer) handle(ctx context.Context, batch *batch, handler recordHandler) error {
+	// After a panic or runtime.Goexit, the member must get its batch back too, or Close would wait for ever.
+	finishedCount := 0
+	defer func() { c.member.progress <- finishedCount }()
+
+	if delay := time.Until(batch.partition.failed.retryAt); delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-batch.uninterrupted.Done():
+		case <-ctx.Done():
+		}
+	}
+
+	calledCount, doubtful := callHandler(ctx, batch, handler)
+	for _, call := range doubtful {
+		err := withLostSend(call.err, call.context.ledger.outcome())
+		if err == nil {
+			continue
+		}
+		if isFinished, err := c.recover(context.WithoutCancel(ctx), batch, call.index, err); !isFinished {
+			finishedCount = call.index
+			return err
+		}
+	}
+	finishedCount = calledCount
+	return nil
+}
+
+// callHandler handles records until one fails, without waiting for their sends. It returns their number, and the calls that have
+// failed or still can.
+func callHandler(ctx context.Context, batch *batch, handler recordHandler) (count int, doubtful []*handlerCall) {
 	graceful := context.WithoutCancel(ctx)
 	began := time.Now()
+	for count < len(batch.records) && ctx.Err() == nil && batch.uninterrupted.Err() == nil && time.Since(began) < commitInterval {
+		call := &handlerCall{context: handlerContext{Context: graceful}, index: count}
+		call.err = handler(&call.context, receivedRecord(batch.partition.name, batch.records[count]))
+		count++
 
-	var err error
-	count := 0
-	for count < len(batch.records) && ctx.Err() == nil && !batch.isInterrupted.Load() && time.Since(began) < commitInterval {
-		if err = handler(graceful, receivedRecord(batch.partition.name, batch.records[count])); err != nil {
+		if hasSends := call.context.ledger.end(); hasSends || call.err != nil {
+			doubtful = append(doubtful, call)
+		}
+		if call.err != nil {
 			break
 		}
-		count++
 	}
+	return count, doubtful
+}
 
-	if lost := ledger.pass(before, ledger.barrier()); lost != nil {
-		return 0, lost
+// recover carries out the decision about a failed record, and returns whether that may be committed.
+func (c *Consumer) recover(ctx context.Context, batch *batch, index int, cause error) (bool, error) {
+	record := receivedRecord(batch.partition.name, batch.records[index])
+	failed := &batch.partition.failed
+	if failed.offset != record.Offset {
+		*failed = failedRecord{offset: record.Offset}
 	}
-	return count, err
+	failed.failuresCount++
+
+	recovery := StopConsumer()
+	if c.onError != nil {
+		recovery = c.onError(ctx, record, cause, failed.failuresCount)
+	}
+	switch recovery.action {
+	case retryRecord:
+		failed.retryAt = time.Now().Add(recovery.delay)
+		return false, nil
+	case skipRecord:
+		return true, nil
+	case deadLetterRecord:
+		err := c.member.client.sendDeadLetter(ctx, recovery.topic, c.member.start.Group, record, cause)
+		if err == nil {
+			return true, nil
+		}
+		cause = fmt.Errorf("%w; its dead letter was not stored: %w", cause, err)
+	}
+	return false, &RecordError{record.Position, cause}
 }
 
 // Close waits for the handler, commits the finished records and leaves the group. A handler must not call it.

@@ -15,7 +15,7 @@
 //	return client.Work(ctx, mq.WorkConfig{Group: "mailers", Topics: []string{"mails"}, Concurrency: 8}, deliver)
 //
 // The package mq/v1 has the generated stubs for all other calls, which can use [Client.Conn]. The package mq/mqtest starts a
-// broker for a test.
+// broker for a test, and the module mq/mqotel adds OpenTelemetry tracing.
 package mq
 
 //go:generate npx --yes @bufbuild/buf@1.76.0 generate

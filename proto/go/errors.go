@@ -31,6 +31,8 @@ const (
 	ErrTooLarge         Reason = "BATCH_TOO_LARGE"
 	ErrQueueFull        Reason = "QUEUE_FULL"
 	ErrOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
+	// ErrLockLost means that a job is no longer locked for its handler.
+	ErrLockLost Reason = "LOCK_LOST"
 	// ErrOutcomeUnknown matches every error after which the records may have been stored, whatever its own reason.
 	ErrOutcomeUnknown Reason = "OUTCOME_UNKNOWN"
 	// ErrClosed means that the client was closed.
@@ -82,7 +84,7 @@ func (e *Error) Is(target error) bool {
 	return target == e.Reason
 }
 
-// Unwrap returns the error of the context or of the token function, if that is the cause.
+// Unwrap returns the error of the context or of the token function, or the signal of a job, if that is the cause.
 func (e *Error) Unwrap() error { return e.cause }
 
 // withOutcome returns a copy that speaks for all attempts. A refusal says nothing about the attempts before it.
@@ -106,6 +108,11 @@ func (e *Error) isLostMembership() bool {
 
 func (e *Error) isStaleProducer() bool {
 	return e.Reason == errUnknownProducer || e.Reason == errOutOfOrder || e.Reason == errFencedEpoch
+}
+
+// mayBeTooMuch is true if a part of the refused records may be accepted. Some limits on a call's size give INVALID_REQUEST.
+func (e *Error) mayBeTooMuch() bool {
+	return e.Reason == ErrTooLarge || e.Reason == ErrInvalidRequest
 }
 
 func invalid(format string, arguments ...any) *Error {

@@ -3,18 +3,21 @@ package mq
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
 
+var errHandlerExited = errors.New("mq: a handler has called runtime.Goexit")
+
 // handlers runs a worker's jobs. A goroutine takes one waiting job after another, so the jobs of a delivery finish without
 // waking the session in between, and share an acknowledgement.
 type handlers struct {
-	client      *Client
 	handler     JobHandler
 	concurrency int
-	// No job begins once stopping has ended, and parent is the context of those that run.
-	stopping, parent context.Context
+	// No job begins once stopping has ended.
+	stopping context.Context
+	stop     context.CancelCauseFunc
 	// hasOutcomes is signalled when outcomes becomes non-empty.
 	hasOutcomes chan struct{}
 
@@ -24,16 +27,9 @@ type handlers struct {
 	goroutinesCount int
 }
 
-type lockedJob struct {
-	Job
-	token []byte
-	// A job is returned unless it has begun by beginBy, because its lock might otherwise expire and cost an attempt.
-	beginBy, expiresAt time.Time
-}
-
 type outcome struct {
-	job      *lockedJob
-	decision decision
+	job *lockedJob
+	err error
 }
 
 func (h *handlers) add(jobs []*lockedJob) {
@@ -56,7 +52,8 @@ func (h *handlers) take() *lockedJob {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if len(h.waiting) == 0 || h.stopping.Err() != nil {
+	// An overdue job is left to the next tick, which returns it. After a stall of the process, its lock may have ended.
+	if len(h.waiting) == 0 || h.stopping.Err() != nil || time.Until(h.waiting[0].beginBy) < 0 {
 		h.goroutinesCount--
 		return nil
 	}
@@ -67,37 +64,52 @@ func (h *handlers) take() *lockedJob {
 }
 
 func (h *handlers) run(job *lockedJob) {
-	ledger := h.client.ledger
-	before := ledger.mark()
-	ctx, cancel := context.WithDeadline(h.parent, job.expiresAt)
-	err := h.handler(ctx, job.Job)
-	cancel()
+	hasReturned := false
+	defer func() {
+		if hasReturned {
+			return
+		}
+		if value := recover(); value != nil {
+			panic(value)
+		}
+		// The goroutine is ending by runtime.Goexit, and the worker would wait for its job for ever.
+		h.stop(errHandlerExited)
+		h.finish(job, errHandlerExited)
+	}()
 
-	barrier := ledger.barrier()
-	if barrier.settled == nil {
-		h.finish(job, err, ledger.pass(before, barrier))
-		return
-	}
-	// The next job need not wait for this one's sends.
-	go func() { h.finish(job, err, ledger.pass(before, barrier)) }()
+	err := h.handler(&job.context, job.Job)
+	hasReturned = true
+	h.finish(job, err)
 }
 
-func (h *handlers) finish(job *lockedJob, err error, lostSend *Error) {
-	if lostSend != nil {
-		err = lostSend
-	}
-	decision := accept
-	if chosen, ok := errors.AsType[*verdict](err); ok {
-		decision = chosen.decision
-	} else if err != nil {
-		decision = release
-		h.client.config.Logger.Warn("mq: a job has failed", "topic", job.Topic, "partition", job.Partition, "offset", job.Offset,
-			"attempt", job.Attempt, "error", err)
+func (h *handlers) finish(job *lockedJob, err error) {
+	hasSends := job.context.ledger.end()
+	job.lock.end(context.Canceled)
+	if !hasSends {
+		h.report(outcome{job, err})
+		return
 	}
 
+	// The next job need not wait for this one's sends.
+	go func() { h.report(outcome{job, withLostSend(err, job.context.ledger.outcome())}) }()
+}
+
+// withLostSend adds the failure of a handler's send to its result. The failure replaces a verdict, since after Reject nothing
+// would send the record again.
+func withLostSend(err error, lostSend *Error) error {
+	if lostSend == nil {
+		return err
+	}
+	if _, isVerdict := errors.AsType[*verdict](err); isVerdict || err == nil {
+		return lostSend
+	}
+	return errors.Join(err, lostSend)
+}
+
+func (h *handlers) report(outcome outcome) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.outcomes = append(h.outcomes, outcome{job, decision})
+	h.outcomes = append(h.outcomes, outcome)
 	select {
 	case h.hasOutcomes <- struct{}{}:
 	default:
@@ -119,6 +131,21 @@ func (h *handlers) takeWaiting() []*lockedJob {
 	waiting := h.waiting
 	h.waiting = nil
 	return waiting
+}
+
+// takeLost removes the lost jobs that no handler has seen. Only the worker's goroutine may call it.
+func (h *handlers) takeLost() []*lockedJob {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	var lost []*lockedJob
+	h.waiting = slices.DeleteFunc(h.waiting, func(job *lockedJob) bool {
+		if job.loss != nil {
+			lost = append(lost, job)
+		}
+		return job.loss != nil
+	})
+	return lost
 }
 
 func (h *handlers) isOverdue(now time.Time) bool {

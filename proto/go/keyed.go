@@ -36,14 +36,21 @@ type Atomic struct {
 // SendOnce stores a record once for its idempotency key, even if another process repeats the call within five minutes
 // (groups.idempotency_window). Each call is a request of its own, so [Client.Send] is several times faster.
 func (c *Client) SendOnce(ctx context.Context, idempotencyKey, topic string, record Record, options ...SendOption) (Stored, error) {
-	message, err := newOutgoing(topic, record, options)
+	writes, onOutcome := c.beforeWrites(ctx, []Write{{topic, record, options}})
+	stored, err := c.produceOnce(ctx, idempotencyKey, writes[0])
+	onOutcome(stored, err)
+	return stored, err.asError()
+}
+
+func (c *Client) produceOnce(ctx context.Context, idempotencyKey string, write Write) (Stored, *Error) {
+	message, err := newOutgoing(write.Topic, write.Record, write.Options)
 	if err != nil {
 		return Stored{}, err
 	}
 
 	request := &mqv1.ProduceOnceRequest{
 		IdempotencyKey: idempotencyKey,
-		Topic:          topic,
+		Topic:          write.Topic,
 		Records:        []*mqv1.Record{message.record},
 		Partitions:     []int32{message.partition},
 	}
@@ -51,7 +58,7 @@ func (c *Client) SendOnce(ctx context.Context, idempotencyKey, topic string, rec
 	if err := c.call(ctx, mqv1.ProducerService_ProduceOnce_FullMethodName, request, &response); err != nil {
 		return Stored{}, err
 	}
-	return Stored{[]Position{{topic, int(response.Partitions[0]), response.Offsets[0]}}, response.IsRepeat}, nil
+	return Stored{[]Position{{write.Topic, int(response.Partitions[0]), response.Offsets[0]}}, response.IsRepeat}, nil
 }
 
 // SendAtomic stores records in several topics and commits a group's offsets, all or nothing.
@@ -70,6 +77,13 @@ func (c *Client) SendAtomic(ctx context.Context, call Atomic) (Stored, error) {
 }
 
 func (c *Client) sendAtomic(ctx context.Context, key string, writes []Write, commit *mqv1.GroupOffsets) (Stored, *Error) {
+	writes, onOutcome := c.beforeWrites(ctx, writes)
+	stored, err := c.produceAtomic(ctx, key, writes, commit)
+	onOutcome(stored, err)
+	return stored, err
+}
+
+func (c *Client) produceAtomic(ctx context.Context, key string, writes []Write, commit *mqv1.GroupOffsets) (Stored, *Error) {
 	request := &mqv1.ProduceAtomicRequest{IdempotencyKey: cmp.Or(key, rand.Text()), Commit: commit}
 	var run *mqv1.TopicRecords
 	for _, write := range writes {

@@ -169,7 +169,7 @@ func (l *lane) failed(batch []*queued, err *Error, began time.Time) {
 	if err.OutcomeUnknown {
 		l.inDoubt = batch
 	}
-	isDivisible := len(batch) > 1 && (err.Reason == ErrTooLarge || err.Reason == ErrInvalidRequest)
+	isDivisible := len(batch) > 1 && err.mayBeTooMuch()
 	switch {
 	case l.inDoubt != nil && err.Transient:
 		if len(producer.expire(l.topic.name, batch, err.withOutcome(true))) == 0 {

@@ -3,23 +3,31 @@ package mq
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 )
 
 // Pending is the result of [Client.SendAsync].
 type Pending struct {
-	number     uint64
+	ledger     *ledger
 	generation *generation
+	topic      string
+	sender     sender
 	done       chan struct{}
 	position   Position
 	err        *Error
-	// isObserved is set once the program has asked for the result, and is therefore responsible for a failure.
-	isObserved atomic.Bool
+
+	// isObserved is set once the program has asked for the result, and is therefore responsible for a failure. The ledger's
+	// mutex guards it, and also failure, which counts the send while it has failed unobserved.
+	isObserved bool
+	failure    *failure
 }
 
 // Wait returns when the record is durable or has failed. If ctx ends first, the client keeps trying to store the record.
 func (p *Pending) Wait(ctx context.Context) (Position, error) {
-	p.isObserved.Store(true)
+	p.ledger.observe(p)
+	return p.await(ctx)
+}
+
+func (p *Pending) await(ctx context.Context) (Position, error) {
 	select {
 	case <-p.done:
 	case <-ctx.Done():
@@ -33,19 +41,17 @@ func (p *Pending) Wait(ctx context.Context) (Position, error) {
 	}
 }
 
-// A ledger keeps commits and acknowledgements behind the records that were sent before them.
+// A ledger has the unsettled sends of one owner, and the failures that the owner has not been told of.
 //
-// A handler may send its results without waiting. If its input were committed first, a crash would lose both. The commit
-// therefore waits at a barrier, and is not made if one of the handler's sends has failed unobserved.
+// A handler may send its results without waiting. If its input were committed first, a crash would lose both. Each call of a
+// handler therefore has a ledger, which the commit waits for. The client's ledger has the sends outside handlers.
 type ledger struct {
-	mu         sync.Mutex
-	sendsCount uint64
+	mu sync.Mutex
 	// generations has the unsettled sends, oldest first. Only the last one takes new sends, and the first is never empty.
 	generations []*generation
-	// lastFailure ends a list that only marks refer to, so the garbage collector frees what no handler can be asked about.
-	lastFailure *failure
-	// unflushed is the failure that the next flush reports.
-	unflushed *Pending
+	failures    failures
+	// hasEnded is set when the handler has returned.
+	hasEnded bool
 }
 
 // A generation counts the sends between two barriers.
@@ -55,37 +61,75 @@ type generation struct {
 	settled chan struct{}
 }
 
-type failure struct {
-	send *Pending
-	next *failure
+// ledgerKey finds a handler's ledger in its context.
+type ledgerKey struct{}
+
+// A handlerContext makes a handler the owner of the sends that are made with it.
+type handlerContext struct {
+	context.Context
+	ledger ledger
 }
 
-// A mark is the state of the ledger before a handler runs.
-type mark struct {
-	sendsCount  uint64
-	lastFailure *failure
+func (h *handlerContext) Value(key any) any {
+	if key == (ledgerKey{}) {
+		return &h.ledger
+	}
+	return h.Context.Value(key)
 }
 
-// A barrier covers all earlier sends.
-type barrier struct {
-	sendsCount uint64
-	// settled is nil if there is nothing to wait for.
-	settled <-chan struct{}
-}
+// lockHandlerLedger returns the locked ledger of the running handler that ctx belongs to, or else nil.
+func lockHandlerLedger(ctx context.Context) *ledger {
+	l, ok := ctx.Value(ledgerKey{}).(*ledger)
+	if !ok {
+		return nil
+	}
 
-func newLedger() *ledger { return &ledger{lastFailure: &failure{}} }
-
-func (l *ledger) add() *Pending {
 	l.mu.Lock()
+	if l.hasEnded {
+		l.mu.Unlock()
+		return nil
+	}
+	return l
+}
+
+// newPending enters a send in its owner's ledger.
+func (c *Client) newPending(ctx context.Context, topic string, isObserved bool) *Pending {
+	send := &Pending{topic: topic, done: make(chan struct{}), isObserved: isObserved}
+	l := lockHandlerLedger(ctx)
+	if l == nil {
+		if !isObserved {
+			send.sender = senderOf(ctx)
+		}
+		l = &c.ledger
+		l.mu.Lock()
+		l.failures.noteSend(send.sender)
+	}
 	defer l.mu.Unlock()
 
 	if len(l.generations) == 0 || l.generations[len(l.generations)-1].settled != nil {
 		l.generations = append(l.generations, &generation{})
 	}
-	newest := l.generations[len(l.generations)-1]
-	newest.unsettledCount++
-	l.sendsCount++
-	return &Pending{number: l.sendsCount, generation: newest, done: make(chan struct{})}
+	send.ledger = l
+	send.generation = l.generations[len(l.generations)-1]
+	send.generation.unsettledCount++
+	return send
+}
+
+func (l *ledger) observe(send *Pending) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	send.isObserved = true
+	if send.failure != nil {
+		l.failures.withdraw(send.failure)
+		send.failure = nil
+	}
+}
+
+func (l *ledger) isObserved(send *Pending) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return send.isObserved
 }
 
 func (l *ledger) settle(send *Pending, position Position, err *Error) {
@@ -95,12 +139,8 @@ func (l *ledger) settle(send *Pending, position Position, err *Error) {
 	send.position = position
 	send.err = err
 	close(send.done)
-	if err != nil && !send.isObserved.Load() {
-		l.lastFailure.next = &failure{send: send}
-		l.lastFailure = l.lastFailure.next
-		if l.unflushed == nil || l.unflushed.isObserved.Load() {
-			l.unflushed = send
-		}
+	if err != nil && !send.isObserved {
+		send.failure = l.failures.add(send)
 	}
 
 	send.generation.unsettledCount--
@@ -112,60 +152,72 @@ func (l *ledger) settle(send *Pending, position Position, err *Error) {
 	}
 }
 
-func (l *ledger) mark() mark {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return mark{l.sendsCount, l.lastFailure}
-}
-
-func (l *ledger) barrier() barrier {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
+// barrier returns a channel that is closed when all earlier sends are settled, or nil if they are. The caller holds mu.
+func (l *ledger) barrier() <-chan struct{} {
 	if len(l.generations) == 0 {
-		return barrier{sendsCount: l.sendsCount}
+		return nil
 	}
 	newest := l.generations[len(l.generations)-1]
 	if newest.settled == nil {
 		newest.settled = make(chan struct{})
 	}
-	return barrier{l.sendsCount, newest.settled}
+	return newest.settled
 }
 
-// pass waits at a barrier, and returns the first unobserved failure among the sends since a mark.
-func (l *ledger) pass(from mark, to barrier) *Error {
-	if to.settled != nil {
-		<-to.settled
-	}
-
+// end leaves later sends to the client. It returns true if a send is unsettled or has failed, so that outcome must be called.
+func (l *ledger) end() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for node := from.lastFailure.next; node != nil; node = node.next {
-		if send := node.send; from.sendsCount < send.number && send.number <= to.sendsCount && !send.isObserved.Load() {
-			return send.err
-		}
-	}
-	return nil
+	l.hasEnded = true
+	return len(l.generations) > 0 || !l.failures.isEmpty()
 }
 
-// Flush waits for all records that were sent before. It returns the first failure since the last Flush for which nobody has
-// called [Pending.Wait].
+// outcome waits for all earlier sends, and returns the first failure that nobody has been told of.
+func (l *ledger) outcome() *Error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaitBarrier(context.Background())
+	return l.failures.report(sender{})
+}
+
+// awaitBarrier releases mu while it waits, and returns false if ctx ends first.
+func (l *ledger) awaitBarrier(ctx context.Context) bool {
+	settled := l.barrier()
+	if settled == nil {
+		return true
+	}
+
+	l.mu.Unlock()
+	defer l.mu.Lock()
+	select {
+	case <-settled:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Flush waits for earlier sends, and returns the first of their failures for which nobody has called [Pending.Wait]. It
+// returns a failure to its sender only once.
+//
+// With a handler's context, Flush covers the sends of that handler. Otherwise it waits for all sends outside handlers, and
+// returns the failures of the calling goroutine. It also answers for helper goroutines: for those whose context has the same
+// Done channel as ctx, or for all if the caller has not called SendAsync since its last Flush.
 func (c *Client) Flush(ctx context.Context) error {
-	l := c.ledger
-	if settled := l.barrier().settled; settled != nil {
-		select {
-		case <-settled:
-		case <-ctx.Done():
-			return contextError(ctx, nil).withOutcome(true)
-		}
+	var caller sender
+	l := lockHandlerLedger(ctx)
+	if l == nil {
+		caller = senderOf(ctx)
+		l = &c.ledger
+		l.mu.Lock()
 	}
-
-	l.mu.Lock()
 	defer l.mu.Unlock()
-	failed := l.unflushed
-	l.unflushed = nil
-	if failed == nil || failed.isObserved.Load() {
-		return nil
+
+	l.failures.noteFlushing(caller, true)
+	isSettled := l.awaitBarrier(ctx)
+	l.failures.noteFlushing(caller, false)
+	if !isSettled {
+		return contextError(ctx, nil).withOutcome(true)
 	}
-	return failed.err
+	return l.failures.report(caller).asError()
 }

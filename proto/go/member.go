@@ -1,10 +1,10 @@
 package mq
 
 import (
+	"context"
 	"crypto/rand"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -64,15 +64,19 @@ func keyOf(name *mqv1.TopicPartition) partitionKey {
 type partition struct {
 	name                *mqv1.TopicPartition
 	committed, finished int64
+	// failed belongs to the goroutine of Consumer.Run.
+	failed failedRecord
 }
 
 // A batch is the rest of one response.
 type batch struct {
-	stream        *receiveStream
-	partition     *partition
-	records       []*mqv1.Record
-	nextOffset    int64
-	isInterrupted atomic.Bool
+	stream     *receiveStream
+	partition  *partition
+	records    []*mqv1.Record
+	nextOffset int64
+	// uninterrupted ends when the consumer should hand the batch back.
+	uninterrupted context.Context
+	interrupt     context.CancelFunc
 }
 
 func newMember(client *Client, start *mqv1.ReceiveStart) *member {
@@ -249,10 +253,12 @@ func (m *member) received(response *mqv1.ReceiveResponse) {
 	case !m.isOpen:
 		m.hasLeft = true
 		m.beginClosing(&Error{Reason: "UNIMPLEMENTED", Message: "consumers need brokers of version 0.15 or later"})
-		m.stream.cancel()
+		m.stream.cancel(nil)
 	case response.TopicPartition != nil:
 		p := m.partitions[keyOf(response.TopicPartition)]
-		m.inbox = append(m.inbox, &batch{stream: m.stream, partition: p, records: response.Records, nextOffset: response.NextOffset})
+		received := &batch{stream: m.stream, partition: p, records: response.Records, nextOffset: response.NextOffset}
+		received.uninterrupted, received.interrupt = context.WithCancel(context.Background())
+		m.inbox = append(m.inbox, received)
 	}
 }
 
@@ -296,7 +302,7 @@ func (m *member) revoke(revoked *mqv1.Revoked) {
 		default:
 			m.revoked[p] = true
 			if m.isInHand(p) {
-				m.inHand.isInterrupted.Store(true)
+				m.inHand.interrupt()
 			}
 		}
 	}
@@ -331,7 +337,7 @@ func (m *member) disconnected(err *Error) {
 	m.hasCommitFailed = false
 	// Without a stream, the member would not hear that it has lost a partition.
 	if m.inHand != nil {
-		m.inHand.isInterrupted.Store(true)
+		m.inHand.interrupt()
 	}
 
 	switch {
@@ -356,7 +362,7 @@ func (m *member) lose(p *partition) {
 			"group", m.start.Group, "topic", p.name.Topic, "partition", p.name.Partition)
 	}
 	if m.isInHand(p) {
-		m.inHand.isInterrupted.Store(true)
+		m.inHand.interrupt()
 	}
 
 	// Slow members that kept joining would remove each other for ever, so the second time in a row is fatal.
@@ -381,7 +387,7 @@ func (m *member) beginClosing(failure *Error) {
 		m.failure = failure
 	}
 	if m.inHand != nil {
-		m.inHand.isInterrupted.Store(true)
+		m.inHand.interrupt()
 	}
 }
 

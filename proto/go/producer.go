@@ -19,25 +19,16 @@ const (
 // Concurrent sends share requests, without waiting for others to join. Retries store no duplicates, and the records of a key
 // or of a chosen partition keep their order. If ctx ends first, the client keeps trying to store the record.
 func (c *Client) Send(ctx context.Context, topic string, record Record, options ...SendOption) (Position, error) {
-	pending, err := c.producer.enqueue(ctx, topic, record, options, true)
-	if err != nil {
-		return Position{}, err
-	}
-	return pending.Wait(ctx)
+	return c.producer.enqueue(ctx, topic, record, options, true).await(ctx)
 }
 
 // SendAsync is like [Client.Send], but blocks only while the buffer is full, for as long as ctx allows.
 //
-// A failure for which nobody calls [Pending.Wait] is logged and returned by [Client.Flush]. It also keeps the consumer or
-// worker whose handler was running from committing or accepting its input.
+// If ctx is that of a running handler, or is derived from it, the handler's job or commit waits for the record. A failure for
+// which nobody calls [Pending.Wait] is logged, and is returned by [Client.Flush]. Without that, it fails the handler, or
+// outside handlers is returned by [Client.Close]. There, each call also takes some microseconds to identify its goroutine.
 func (c *Client) SendAsync(ctx context.Context, topic string, record Record, options ...SendOption) *Pending {
-	pending, err := c.producer.enqueue(ctx, topic, record, options, false)
-	if err != nil {
-		c.config.Logger.Error("mq: could not send a record", "topic", topic, "error", err)
-		pending = c.ledger.add()
-		c.ledger.settle(pending, Position{}, err)
-	}
-	return pending
+	return c.producer.enqueue(ctx, topic, record, options, false)
 }
 
 // A producer holds the records of Send until they are settled. Each waits in its topic until its partition is known, and then
@@ -46,6 +37,8 @@ type producer struct {
 	client   *Client
 	room     *semaphore.Weighted
 	requests *semaphore.Weighted
+	// unsettled counts the records of all owners, for Close.
+	unsettled sync.WaitGroup
 
 	// mu guards the fields below, and the topics with their lanes and records. It is not held during requests.
 	mu       sync.Mutex
@@ -59,6 +52,8 @@ type queued struct {
 	deadline  time.Time
 	// pending is nil once the record is settled.
 	pending *Pending
+	// onOutcome is the result of the send hook, or nil.
+	onOutcome func(Position, error)
 }
 
 func newProducer(client *Client) *producer {
@@ -70,35 +65,52 @@ func newProducer(client *Client) *producer {
 	}
 }
 
-func (p *producer) enqueue(ctx context.Context, name string, record Record, options []SendOption, isObserved bool) (*Pending, *Error) {
+func (p *producer) enqueue(ctx context.Context, name string, record Record, options []SendOption, isObserved bool) *Pending {
+	record, onOutcome := p.client.beforeSend(ctx, name, record)
 	message, err := newOutgoing(name, record, options)
-	if err != nil {
-		return nil, err
+	pending := p.client.newPending(ctx, name, isObserved)
+	if err == nil {
+		err = p.admit(ctx, name, &queued{outgoing: message, pending: pending, onOutcome: onOutcome})
 	}
-	entry := &queued{outgoing: message, sizeBytes: int64(recordOverheadBytes + len(record.Key) + len(record.Value))}
-	for _, header := range record.Headers {
+	if err == nil {
+		return pending
+	}
+
+	if !isObserved {
+		p.client.config.Logger.Error("mq: could not send a record", "topic", name, "error", err)
+	}
+	if onOutcome != nil {
+		onOutcome(Position{}, err)
+	}
+	pending.ledger.settle(pending, Position{}, err)
+	return pending
+}
+
+// admit waits for room in the buffer, and passes the record to its topic.
+func (p *producer) admit(ctx context.Context, name string, entry *queued) *Error {
+	entry.sizeBytes = int64(recordOverheadBytes + len(entry.record.Key) + len(entry.record.Value))
+	for _, header := range entry.record.Headers {
 		entry.sizeBytes += int64(len(header.Key) + len(header.Value))
 	}
 	if p.room.Acquire(ctx, p.share(entry)) != nil {
-		return nil, contextError(ctx, nil)
+		return contextError(ctx, nil)
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isClosed {
 		p.room.Release(p.share(entry))
-		return nil, closedError()
+		return closedError()
 	}
 
 	now := time.Now()
 	entry.deadline = now.Add(p.client.config.DeliveryTimeout)
-	entry.pending = p.client.ledger.add()
-	entry.pending.isObserved.Store(isObserved)
+	p.unsettled.Add(1)
 	if p.topics[name] == nil {
 		p.topics[name] = &topic{producer: p, name: name, lanes: map[int32]*lane{}}
 	}
 	p.topics[name].add(entry, now)
-	return entry.pending, nil
+	return nil
 }
 
 // share is a record's part of the buffer. A record that is larger than the buffer takes all of it.
@@ -106,25 +118,43 @@ func (p *producer) share(entry *queued) int64 {
 	return min(entry.sizeBytes, p.client.config.BufferBytes)
 }
 
+// close refuses further records, and waits for the others.
 func (p *producer) close() {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.isClosed = true
+	p.mu.Unlock()
+	p.unsettled.Wait()
 }
 
 // settle ignores a record that has timed out while its batch was being retried.
 func (p *producer) settle(entry *queued, position Position, err *Error) {
-	if entry.pending != nil {
-		p.room.Release(p.share(entry))
-		p.client.ledger.settle(entry.pending, position, err)
-		entry.pending = nil
+	pending := entry.pending
+	if pending == nil {
+		return
 	}
+	entry.pending = nil
+	p.room.Release(p.share(entry))
+
+	if entry.onOutcome == nil {
+		p.complete(pending, position, err)
+		return
+	}
+	// The program's code must not run under mu, nor delay other records.
+	go func() {
+		defer p.complete(pending, position, err)
+		entry.onOutcome(position, err.asError())
+	}()
+}
+
+func (p *producer) complete(pending *Pending, position Position, err *Error) {
+	pending.ledger.settle(pending, position, err)
+	p.unsettled.Done()
 }
 
 func (p *producer) fail(topic string, entries []*queued, err *Error) {
 	unobservedCount := 0
 	for _, entry := range entries {
-		if entry.pending != nil && !entry.pending.isObserved.Load() {
+		if entry.pending != nil && !entry.pending.ledger.isObserved(entry.pending) {
 			unobservedCount++
 		}
 		p.settle(entry, Position{}, err)

@@ -69,7 +69,7 @@ func (r *Reader) Next(ctx context.Context) (Record, error) {
 
 // poll repeats a request for one partition until ctx ends, for as long as the call or the partition has a transient error.
 func (c *Client) poll(ctx context.Context, method string, request, response any, partitionError func() *mqv1.ItemError) *Error {
-	retry := c.newRetry()
+	retry := c.newLongRetry()
 	for {
 		err := retry.attempt(ctx, method, request, response)
 		if err == nil && partitionError() != nil {

@@ -13,6 +13,11 @@ import (
 	mqv1 "mq/v1"
 )
 
+const (
+	deliverAtHeader = "mq-deliver-at"
+	ttlHeader       = "mq-ttl-ms"
+)
+
 // A Record is a message. One that was received can be sent again as it is.
 type Record struct {
 	// Key chooses the partition. A nil key or value is null, which differs from an empty one.
@@ -29,6 +34,22 @@ type Record struct {
 type Header struct {
 	Key   string
 	Value []byte
+}
+
+// Header returns the value of the last header with this key, or nil if there is none.
+func (r Record) Header(key string) []byte {
+	for _, header := range slices.Backward(r.Headers) {
+		if header.Key == key {
+			return header.Value
+		}
+	}
+	return nil
+}
+
+// SetHeader replaces all headers with this key. Other copies of the record keep their headers.
+func (r *Record) SetHeader(key string, value []byte) {
+	others := slices.DeleteFunc(slices.Clone(r.Headers), func(header Header) bool { return header.Key == key })
+	r.Headers = append(others, Header{Key: key, Value: value})
 }
 
 // A Position says where a record is stored.
@@ -61,13 +82,13 @@ func partitionNumber(partition int) (int32, *Error) {
 // WithDelay keeps queues from delivering the record until the delay has passed.
 func WithDelay(delay time.Duration) SendOption {
 	return func(o *outgoing) *Error {
-		return o.setHeader("mq-deliver-at", time.Now().Add(delay).UnixMilli())
+		return o.setHeader(deliverAtHeader, time.Now().Add(delay).UnixMilli())
 	}
 }
 
 // WithTTL makes the record expire if no worker has received it in time.
 func WithTTL(ttl time.Duration) SendOption {
-	return func(o *outgoing) *Error { return o.setHeader("mq-ttl-ms", ttl.Milliseconds()) }
+	return func(o *outgoing) *Error { return o.setHeader(ttlHeader, ttl.Milliseconds()) }
 }
 
 // WithPriority makes queues with the config priority.max deliver the record before those with a lower priority.

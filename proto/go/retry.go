@@ -3,6 +3,8 @@ package mq
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -32,10 +34,21 @@ type retry struct {
 	hasFailed bool
 	pause     time.Duration
 	timeout   time.Duration
+	// isLongLived keeps unary calls off the connection for sends. Streams never use that.
+	isLongLived bool
+	// connection is that of the latest stream, from when that begins to open. Other goroutines may read it.
+	connection atomic.Pointer[connection]
 }
 
 func (c *Client) newRetry() *retry {
 	return &retry{client: c, timeout: min(firstAttemptTimeout, c.config.Timeout/2)}
+}
+
+// newLongRetry is for calls that a broker may hold for long.
+func (c *Client) newLongRetry() *retry {
+	retry := c.newRetry()
+	retry.isLongLived = true
+	return retry
 }
 
 // call repeats a request until it succeeds, fails for good, or Config.Timeout has passed.
@@ -66,7 +79,7 @@ func (c *Client) call(ctx context.Context, method string, request, response any)
 }
 
 func (r *retry) attempt(ctx context.Context, method string, request, response any) *Error {
-	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	ctx, cancel := context.WithTimeout(withoutValues{ctx}, r.timeout)
 	defer cancel()
 	return r.invoke(ctx, method, request, response)
 }
@@ -77,10 +90,20 @@ func (r *retry) invoke(ctx context.Context, method string, request, response any
 		return r.failed(refused)
 	}
 
+	conn := broker.calls
+	if r.isLongLived {
+		leased, refused := broker.lease()
+		if refused != nil {
+			return r.failed(refused)
+		}
+		defer leased.release()
+		conn = leased.ClientConn
+	}
+
 	var trailers metadata.MD
 	var reached peer.Peer
 	options = append([]grpc.CallOption{grpc.Trailer(&trailers), grpc.Peer(&reached)}, options...)
-	if err := broker.conn.Invoke(ctx, method, request, response, options...); err != nil {
+	if err := conn.Invoke(ctx, method, request, response, options...); err != nil {
 		return r.failed(statusError(broker.address, err, trailers, reached.Addr != nil))
 	}
 	r.succeeded()
@@ -93,14 +116,23 @@ func (r *retry) newStream(ctx context.Context, kind *grpc.StreamDesc, method str
 		return nil, r.failed(refused)
 	}
 
-	stream, err := broker.conn.NewStream(ctx, kind, method, options...)
+	leased, refused := broker.lease()
+	if refused != nil {
+		return nil, r.failed(refused)
+	}
+	r.connection.Store(leased)
+
+	release := sync.OnceFunc(leased.release)
+	options = append([]grpc.CallOption{grpc.OnFinish(func(error) { release() })}, options...)
+	stream, err := leased.NewStream(ctx, kind, method, options...)
 	if err != nil {
+		release()
 		return nil, r.failed(statusError(broker.address, err, nil, false))
 	}
 	return stream, nil
 }
 
-func (r *retry) begin(ctx context.Context) (context.Context, broker, *Error) {
+func (r *retry) begin(ctx context.Context) (context.Context, *broker, *Error) {
 	if !r.hasFailed {
 		r.broker = r.client.preferred.Load()
 	}

@@ -17,6 +17,8 @@ const (
 	closeTimeout = 10 * time.Second
 )
 
+var errSilent = errors.New("the broker has stopped responding")
+
 // A stream is one attempt of a bidirectional call. Its owner selects on responses, and opens another when that is closed.
 type stream[Request, Response any] struct {
 	responses chan *Response
@@ -24,15 +26,17 @@ type stream[Request, Response any] struct {
 	err *Error
 	// call may be used once a response has arrived.
 	call   grpc.ClientStream
-	cancel context.CancelFunc
+	retry  *retry
+	cancel context.CancelCauseFunc
 }
 
 // openStream returns at once. The stream owns retry until it has ended. headers are pairs of name and value.
 func openStream[Request, Response any](retry *retry, method string, first *Request, headers ...string) *stream[Request, Response] {
-	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(retry.client.lifetime, headers...))
-	s := &stream[Request, Response]{responses: make(chan *Response), cancel: cancel}
+	ctx, cancel := context.WithCancelCause(metadata.AppendToOutgoingContext(retry.client.lifetime, headers...))
+	retry.connection.Store(nil)
+	s := &stream[Request, Response]{responses: make(chan *Response), retry: retry, cancel: cancel}
 	go func() {
-		defer cancel()
+		defer cancel(nil)
 		defer close(s.responses)
 		s.err = s.receive(ctx, retry, method, first)
 	}()
@@ -53,6 +57,8 @@ func (s *stream[Request, Response]) receive(ctx context.Context, retry *retry, m
 		response := new(Response)
 		err := call.RecvMsg(response)
 		switch {
+		case err != nil && context.Cause(ctx) == errSilent:
+			return retry.failed(&Error{Reason: errUnavailable, Message: address + ": " + errSilent.Error(), Transient: true, isSilence: true})
 		case errors.Is(err, io.EOF) || (err != nil && ctx.Err() != nil && retry.client.lifetime.Err() == nil):
 			retry.pause = minPause
 			return &Error{Reason: errUnavailable, Message: address + ": the stream has ended", Transient: true}
@@ -74,6 +80,17 @@ func (s *stream[Request, Response]) send(request *Request) { _ = s.call.SendMsg(
 // halfClose makes the broker end the stream after it has carried out all requests. Cancelling could discard the last ones.
 func (s *stream[Request, Response]) halfClose() { _ = s.call.CloseSend() }
 
+// hasDialed is false while the stream pauses or waits for a token, when silence is not the broker's fault.
+func (s *stream[Request, Response]) hasDialed() bool { return s.retry.connection.Load() != nil }
+
+// dropSilent ends the stream, so that the next one goes to another broker, or at least over another connection.
+func (s *stream[Request, Response]) dropSilent() {
+	if connection := s.retry.connection.Load(); connection != nil {
+		connection.retire()
+	}
+	s.cancel(errSilent)
+}
+
 // channel returns the responses, or nil for a nil stream, which a select then ignores.
 func (s *stream[Request, Response]) channel() <-chan *Response {
 	if s == nil {
@@ -85,7 +102,7 @@ func (s *stream[Request, Response]) channel() <-chan *Response {
 // abandon cancels a stream, which may be nil, and waits for its goroutine.
 func (s *stream[Request, Response]) abandon() {
 	if s != nil {
-		s.cancel()
+		s.cancel(nil)
 		for range s.responses {
 		}
 	}

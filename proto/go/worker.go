@@ -13,6 +13,12 @@ const (
 	// heartbeatTimeout lets the broker notice a frozen worker behind a proxy that answers pings itself.
 	heartbeatTimeout  = time.Minute
 	heartbeatInterval = heartbeatTimeout / 4
+
+	// A worker that holds jobs sends a heartbeat after each second of silence, and leaves the broker after three, well before its
+	// session would end. It counts ticks, so that a stall of its own process is not taken for silence.
+	probeTicks      = int(time.Second / tickInterval)
+	maxSilenceTicks = 3 * probeTicks
+	maxSilence      = time.Duration(maxSilenceTicks) * tickInterval
 )
 
 // A worker keeps a session on the Work call. One goroutine owns its state. A job moves from the handlers to the acks, and is
@@ -24,14 +30,20 @@ type worker struct {
 
 	stream *stream[mqv1.WorkRequest, mqv1.WorkResponse]
 	// isOpen is set from the stream's first response until the session is closed.
-	isOpen      bool
-	heartbeatAt time.Time
+	isOpen bool
+	// isResuming is set if the stream has named locks that it keeps.
+	isResuming   bool
+	heartbeatAt  time.Time
+	silenceTicks int
 
 	handlers *handlers
-	// held has the jobs that wait, run, or wait for their sends.
-	held map[*lockedJob]bool
-	acks acks
+	// values is the context of Work, without its cancellation.
+	values   context.Context
+	held     heldJobs
+	acks     acks
+	renewals chan ack
 
+	stopTimeout time.Duration
 	isStopping  bool
 	hasSentStop bool
 	hasStopped  bool
@@ -41,53 +53,62 @@ type worker struct {
 	failure  *Error
 }
 
-func runWorker(ctx context.Context, client *Client, start *mqv1.WorkStart, handler JobHandler) *Error {
-	stopping, stop := context.WithCancel(ctx)
-	defer stop()
-	parent, cancelHandlers := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancelHandlers()
+func runWorker(ctx context.Context, client *Client, start *mqv1.WorkStart, stopTimeout time.Duration, handler JobHandler) error {
+	stopping, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 
-	w := &worker{client: client, start: start, retry: client.newRetry(), held: map[*lockedJob]bool{}}
-	w.handlers = &handlers{
+	w := &worker{
 		client:      client,
+		start:       start,
+		retry:       client.newRetry(),
+		values:      context.WithoutCancel(ctx),
+		held:        newHeldJobs(),
+		renewals:    make(chan ack),
+		stopTimeout: stopTimeout,
+	}
+	w.handlers = &handlers{
 		handler:     handler,
 		concurrency: int(start.GetConcurrency()),
 		stopping:    stopping,
-		parent:      parent,
+		stop:        stop,
 		hasOutcomes: make(chan struct{}, 1),
 	}
-	return w.run(ctx, func() {
-		stop()
-		cancelHandlers()
-	})
+
+	if err := w.run(); err != nil {
+		return err
+	}
+	if context.Cause(stopping) == errHandlerExited {
+		return errHandlerExited
+	}
+	return nil
 }
 
-// run calls abort when the session has failed for good.
-func (w *worker) run(ctx context.Context, abort func()) *Error {
+func (w *worker) run() *Error {
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 
-	stopping := ctx.Done()
+	stopping := w.handlers.stopping.Done()
+	var stopDeadline <-chan time.Time
 	for !w.isFinished() {
 		w.advance()
 		select {
 		case response := <-w.stream.channel():
 			w.received(response)
 		case <-w.handlers.hasOutcomes:
-			for _, outcome := range w.handlers.takeOutcomes() {
-				delete(w.held, outcome.job)
-				w.acks.add(outcome.job.token, outcome.decision)
-			}
+			w.answerOutcomes()
+		case renewal := <-w.renewals:
+			w.acks.add(renewal)
 		case <-stopping:
 			stopping = nil
-		case now := <-ticker.C:
-			w.tick(now)
+			if w.stopTimeout > 0 {
+				stopDeadline = time.After(w.stopTimeout)
+			}
+		case <-stopDeadline:
+			w.abandonRunning()
+		case <-ticker.C:
+			w.tick(time.Now())
 		}
-
-		w.isStopping = ctx.Err() != nil || w.failure != nil
-		if w.failure != nil {
-			abort()
-		}
+		w.isStopping = w.handlers.stopping.Err() != nil
 	}
 
 	w.stream.abandon()
@@ -99,7 +120,7 @@ func (w *worker) run(ctx context.Context, abort func()) *Error {
 }
 
 func (w *worker) isFinished() bool {
-	if !w.isStopping || len(w.held) > 0 {
+	if !w.isStopping || !w.held.isEmpty() {
 		return false
 	}
 	if w.giveUpAt.IsZero() {
@@ -122,26 +143,37 @@ func (w *worker) advance() {
 
 	if w.isStopping && !w.hasSentStop {
 		w.hasSentStop = true
-		w.stream.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Stop{Stop: &mqv1.StreamingPullStop{}}})
+		w.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Stop{Stop: &mqv1.StreamingPullStop{}}})
 	}
 	if !w.acks.isInFlight() {
-		w.acks.send(w.stream.send)
+		w.acks.send(w.send)
 	}
-	if w.hasStopped && len(w.held) == 0 && w.acks.isEmpty() {
+	if w.hasStopped && w.held.isEmpty() && w.acks.isEmpty() {
 		w.isOpen = false
 		w.hasEnded = true
-		w.stream.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Close{Close: &mqv1.WorkClose{}}})
+		w.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Close{Close: &mqv1.WorkClose{}}})
 		w.stream.halfClose()
 	}
+}
+
+// send gives up on a broker that does not read. Flow control would otherwise block this goroutine, and with it the ticks.
+func (w *worker) send(request *mqv1.WorkRequest) {
+	// The only acknowledgement in flight cannot block, because the broker has read the ones before it.
+	if request.GetAck() == nil || len(w.acks.sent) > 1 {
+		giveUp := time.AfterFunc(maxSilence, w.stream.dropSilent)
+		defer giveUp.Stop()
+	}
+	w.stream.send(request)
 }
 
 func (w *worker) connect() {
 	w.start.StreamNumber++
 	start := proto.CloneOf(w.start)
 	start.HeldLockTokens = w.acks.heldTokens()
-	for job := range w.held {
-		start.HeldLockTokens = append(start.HeldLockTokens, job.token)
+	for _, job := range w.held.byToken {
+		start.HeldLockTokens = append(start.HeldLockTokens, job.lock.token)
 	}
+	w.isResuming = len(start.HeldLockTokens) > 0
 	if w.isStopping {
 		start.Concurrency = proto.Int32(0)
 	}
@@ -151,6 +183,7 @@ func (w *worker) connect() {
 }
 
 func (w *worker) received(response *mqv1.WorkResponse) {
+	w.silenceTicks = 0
 	if response == nil {
 		w.disconnected(w.stream.err)
 		return
@@ -162,9 +195,9 @@ func (w *worker) received(response *mqv1.WorkResponse) {
 	case *mqv1.WorkResponse_Locked:
 		w.locked(event.Locked)
 	case *mqv1.WorkResponse_Acked:
-		if err := w.acks.answered(event.Acked); err != nil {
-			w.client.config.Logger.Warn("mq: a job may run again", "group", w.start.Group, "error", err)
-		}
+		w.acked(event.Acked)
+	case *mqv1.WorkResponse_Lost:
+		w.lost(event.Lost)
 	case *mqv1.WorkResponse_Reclaim:
 		w.returnWaiting()
 	case *mqv1.WorkResponse_Stopped:
@@ -172,21 +205,22 @@ func (w *worker) received(response *mqv1.WorkResponse) {
 	}
 }
 
-func (w *worker) locked(locked *mqv1.LockedRecords) {
-	now := time.Now()
-	hold := time.Duration(locked.LockMs) * time.Millisecond
-	jobs := make([]*lockedJob, len(locked.Deliveries))
-	for index, delivery := range locked.Deliveries {
-		job := Job{receivedRecord(locked.TopicPartition, delivery.Record), int(delivery.Attempt)}
-		jobs[index] = &lockedJob{job, delivery.LockToken, now.Add(hold / 2), now.Add(hold)}
-		w.held[jobs[index]] = true
-	}
-	w.handlers.add(jobs)
-}
-
 func (w *worker) tick(now time.Time) {
 	if w.handlers.isOverdue(now) {
 		w.returnWaiting()
+	}
+	for _, job := range w.held.overdue(now) {
+		w.timeOut(job)
+	}
+
+	if w.expectsPromptResponses() {
+		w.silenceTicks++
+	} else {
+		w.silenceTicks = 0
+	}
+	if w.silenceTicks >= maxSilenceTicks {
+		w.stream.dropSilent()
+		return
 	}
 	if !w.isOpen {
 		return
@@ -194,19 +228,24 @@ func (w *worker) tick(now time.Time) {
 
 	// Acknowledgements do not wait longer than a tick for those in flight, which an unavailable partition may hold up.
 	w.acks.retryRefused()
-	w.acks.send(w.stream.send)
-	if now.After(w.heartbeatAt) {
+	w.acks.send(w.send)
+	isProbeDue := w.silenceTicks > 0 && w.silenceTicks%probeTicks == 0
+	if isProbeDue || now.After(w.heartbeatAt) {
 		w.heartbeatAt = now.Add(heartbeatInterval)
-		w.stream.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Heartbeat{Heartbeat: &mqv1.WorkHeartbeat{}}})
+		w.send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Heartbeat{Heartbeat: &mqv1.WorkHeartbeat{}}})
 	}
 }
 
-// returnWaiting gives back the jobs that no handler has seen. No attempt is counted for them.
-func (w *worker) returnWaiting() {
-	for _, job := range w.handlers.takeWaiting() {
-		delete(w.held, job)
-		w.acks.add(job.token, giveBack)
+// expectsPromptResponses is true while silence puts a job at risk.
+func (w *worker) expectsPromptResponses() bool {
+	if w.stream == nil || !w.stream.hasDialed() {
+		return false
 	}
+	// A broker starts a stream without locks only after it has waited for unavailable partitions.
+	if !w.isOpen && !w.isResuming {
+		return false
+	}
+	return !w.held.isEmpty() || !w.acks.isEmpty()
 }
 
 func (w *worker) disconnected(err *Error) {
@@ -224,5 +263,9 @@ func (w *worker) disconnected(err *Error) {
 	default:
 		w.hasEnded = true
 		w.failure = err
+		w.handlers.stop(err)
+		for _, job := range w.held.byToken {
+			job.lose(ErrJobLost)
+		}
 	}
 }

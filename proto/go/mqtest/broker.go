@@ -43,6 +43,8 @@ func Start(test testing.TB, configs map[string]string) *Broker {
 
 	// Inherited settings could make the broker join a real cluster, or write to a real object store.
 	b.environment = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "MQ_") })
+	// A test that panics, times out or is killed runs no cleanup, but its end of the broker's standard input is closed.
+	b.environment = append(b.environment, "MQ_EXIT_WITH_STDIN=1")
 	for key, value := range configs {
 		b.environment = append(b.environment, "MQ__"+strings.ToUpper(strings.ReplaceAll(key, ".", "__"))+"="+value)
 	}
@@ -95,6 +97,9 @@ func (b *Broker) start() {
 	process.Env = b.environment
 	process.Stderr = log
 	output, err := process.StdoutPipe()
+	if err == nil {
+		_, err = process.StdinPipe() // process keeps the pipe open until Wait
+	}
 	if err == nil {
 		err = process.Start()
 	}

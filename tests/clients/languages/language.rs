@@ -46,12 +46,18 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         name: "Go",
         shown: ("go.md", &["worker/main.go"]),
         probes: &["go version", "npx --version"],
-        additions: &[("drivers/driver.go", "driver/driver.go")],
-        install: None,
+        additions: &[
+            ("drivers/driver.go", "driver/driver.go"),
+            ("drivers/driver.go.mod", "driver/go.mod"),
+            ("drivers/driver.go.sum", "driver/go.sum"),
+        ],
+        install: Some("go build -C driver -o ../bin/ ."),
         driver: "bin/driver",
         checks: &[
             "go vet ./...",
+            "go vet -C driver .",
             "go vet -C ../../go ./...",
+            "go vet -C ../../go/mqotel .",
             "go test -C ../../go ./...",
             "go vet -C ../../../benches/jobs .",
             // The committed stubs must be those of the present `.proto` files.

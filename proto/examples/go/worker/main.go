@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"mq"
 )
@@ -21,7 +22,7 @@ func main() {
 	}
 	defer client.Close()
 
-	config := mq.WorkConfig{Group: "workers", Topics: []string{"hello"}, Concurrency: 8}
+	config := mq.WorkConfig{Group: "workers", Topics: []string{"hello"}, Concurrency: 8, StopTimeout: 20 * time.Second}
 	err = client.Work(ctx, config, func(_ context.Context, job mq.Job) error {
 		_, err := fmt.Println(job.Offset, string(job.Value))
 		return err

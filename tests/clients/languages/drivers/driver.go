@@ -7,21 +7,30 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/metadata"
+
 	"mq"
+	"mq/mqotel"
+	"mq/mqtest"
 )
 
 var (
-	client    *mq.Client
-	topic     = os.Args[2]
-	arguments = os.Args[3:]
+	client, other *mq.Client
+	topic         = os.Args[2]
+	arguments     = os.Args[3:]
 )
 
 func main() {
@@ -35,14 +44,20 @@ func main() {
 	if dir := os.Getenv("CERT_DIR"); dir != "" {
 		config.TLS = must(mq.LoadTLS(dir+"/ca.crt", dir+"/tls.crt", dir+"/tls.key"))
 	}
+	if os.Getenv("TRACE") != "" {
+		otel.SetTracerProvider(sdktrace.NewTracerProvider())
+		config.SendHook = mqotel.SendHook
+		config.HandlerHook = mqotel.HandlerHook
+	}
 	client = must(mq.NewClient(config))
+	other = must(mq.NewClient(config))
 	defer client.Close()
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	commands := map[string]func(context.Context){
 		"create": create, "send": send, "schedule": schedule, "once": once, "atomic": atomic,
-		"read": read, "tail": tail, "consume": consume, "work": work,
+		"read": read, "tail": tail, "consume": consume, "work": work, "obey": obeyMain,
 	}
 	commands[os.Args[1]](ctx)
 }
@@ -188,3 +203,200 @@ func work(ctx context.Context) {
 		}
 	}))
 }
+
+// running is the context of the workers and consumers that the scenario starts.
+var running, stopRunning = context.WithCancel(context.Background())
+
+type ambientKey struct{}
+
+func obeyMain(ctx context.Context) {
+	check(obey(ctx, "main", mq.Job{}))
+	os.Exit(0)
+}
+
+// connect greets the scenario, whose address is in the place of the topic.
+func connect(greeting string) (net.Conn, *bufio.Scanner) {
+	conn := must(net.Dial("tcp", topic))
+	fmt.Fprintln(conn, greeting)
+	return conn, bufio.NewScanner(conn)
+}
+
+// obey returns the result of a handler.
+func obey(ctx context.Context, greeting string, job mq.Job) error {
+	conn, lines := connect(greeting)
+	defer conn.Close()
+
+	for lines.Scan() {
+		switch step, rest, _ := strings.Cut(lines.Text(), " "); step {
+		case "fail":
+			return errors.New(rest)
+		case "postpone":
+			return mq.Postpone(milliseconds(rest))
+		default:
+			fmt.Fprintln(conn, perform(ctx, job, step, strings.Fields(rest)))
+		}
+	}
+	return nil
+}
+
+func reply(err error) string {
+	if err != nil {
+		return "failed " + string(reason(err))
+	}
+	return "ok"
+}
+
+func perform(ctx context.Context, job mq.Job, step string, words []string) string {
+	switch step {
+	case "caller":
+		go runCaller(context.WithoutCancel(ctx))
+	case "ambient":
+		if _, hasMetadata := metadata.FromOutgoingContext(ctx); hasMetadata || ctx.Value(ambientKey{}) != nil {
+			return "set"
+		}
+		return "unset"
+	case "send":
+		return reply(sendAs(ctx, words[0], words[1], words[2]))
+	case "flush":
+		return reply(client.Flush(ctx))
+	case "close":
+		return reply(client.Close())
+	case "bytes":
+		must(client.Send(ctx, words[0], mq.Record{Value: []byte{0, 1, 2, 3, 4, 5}[1:5]}))
+		return "1"
+	case "trace":
+		return trace.SpanContextFromContext(ctx).TraceID().String()
+	case "broker":
+		return mqtest.Start(&lastingTest, nil).Address
+	case "work":
+		go func() { printEnd(words[0], workRemotely(words)) }()
+	case "consume":
+		go func() { printEnd(words[0], consumeRemotely(words)) }()
+	case "process":
+		go func() { printEnd(words[0], process(words)) }()
+	case "stop":
+		stopRunning()
+	case "signal":
+		<-ctx.Done()
+		return map[error]string{
+			mq.ErrJobLost: "lost", mq.ErrJobTimedOut: "timed-out", mq.ErrJobCancelled: "cancelled", mq.ErrWorkerStopping: "stopping",
+		}[context.Cause(ctx)]
+	case "extend":
+		return reply(job.Extend(ctx, milliseconds(words[0])))
+	default:
+		log.Fatal("unknown step ", step)
+	}
+	return "ok"
+}
+
+// runCaller has a context like that of a web request.
+func runCaller(ctx context.Context) {
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, ambientKey{}, true))
+	defer cancel()
+	ctx, span := otel.Tracer("driver").Start(ctx, "caller", trace.WithNewRoot())
+	defer span.End()
+	check(obey(metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer wrong"), "caller", mq.Job{}))
+}
+
+func sendAs(ctx context.Context, topic, value, how string) (err error) {
+	record := mq.Record{Value: []byte(value)}
+	switch how {
+	case "wait":
+		_, err = client.Send(ctx, topic, record)
+	case "callback":
+		pending := client.SendAsync(ctx, topic, record)
+		var waiting sync.WaitGroup
+		waiting.Go(func() { _, err = pending.Wait(ctx) })
+		waiting.Wait()
+	case "forget", "success":
+		client.SendAsync(ctx, topic, record)
+	case "other":
+		other.SendAsync(ctx, topic, record)
+	case "once":
+		_, err = client.SendOnce(ctx, value, topic, record)
+	case "atomic":
+		_, err = client.SendAtomic(ctx, mq.Atomic{Writes: []mq.Write{{Topic: topic, Record: record}}})
+	}
+	return err
+}
+
+func workRemotely(words []string) error {
+	config := mq.WorkConfig{
+		Group:       words[0],
+		Topics:      words[:1],
+		Concurrency: int32(must(strconv.Atoi(words[1]))),
+		Hold:        milliseconds(words[2]),
+		StopTimeout: milliseconds(words[3]),
+	}
+	return client.Work(running, config, func(ctx context.Context, job mq.Job) error {
+		fence := job.FencingToken
+		return obey(ctx, fmt.Sprintf("job %s %s %d %d %d", job.Topic, job.Value, job.Attempt, fence.Epoch, fence.Number), job)
+	})
+}
+
+func consumeRemotely(words []string) error {
+	config := mq.ConsumerConfig{Group: words[0], Topics: words[:1]}
+	if len(words) > 1 {
+		config.OnError = askForRecovery
+	}
+	consumer, err := client.NewConsumer(running, config)
+	if err != nil {
+		return err
+	}
+	return consumer.Run(running, func(ctx context.Context, record mq.Record) error {
+		return obey(ctx, fmt.Sprintf("record %s %s", record.Topic, record.Value), mq.Job{})
+	})
+}
+
+func askForRecovery(_ context.Context, record mq.Record, err error, failuresCount int) mq.Recovery {
+	conn, lines := connect(fmt.Sprintf("failure %s %s %d %v", record.Topic, record.Value, failuresCount, err))
+	defer conn.Close()
+
+	lines.Scan()
+	switch decision, rest, _ := strings.Cut(lines.Text(), " "); decision {
+	case "retry":
+		return mq.RetryRecord(milliseconds(rest))
+	case "skip":
+		return mq.SkipRecord()
+	case "dead":
+		return mq.DeadLetterRecord(rest)
+	default:
+		return mq.StopConsumer()
+	}
+}
+
+func process(words []string) error {
+	config := mq.ConsumerConfig{Group: words[0], Topics: words[:1]}
+	return client.Process(running, config, func(_ context.Context, records []mq.Record) ([]mq.Write, error) {
+		var writes []mq.Write
+		for _, record := range records {
+			zeros := make([]byte, must(strconv.Atoi(string(record.Value))))
+			writes = append(writes, mq.Write{Topic: words[1], Record: mq.Record{Value: zeros}})
+		}
+		return writes, nil
+	})
+}
+
+func printEnd(topic string, err error) {
+	if failed, ok := errors.AsType[*mq.RecordError](err); ok {
+		fmt.Println("ended", topic, failed.Partition, failed.Offset, err)
+	} else if err != nil {
+		fmt.Println("ended", topic, reason(err))
+	} else {
+		fmt.Println("ended", topic)
+	}
+}
+
+// An endlessTest keeps its cleanups, and never runs them.
+type endlessTest struct {
+	testing.TB
+	cleanups []func()
+}
+
+var lastingTest endlessTest
+
+func (t *endlessTest) Helper()                             {}
+func (t *endlessTest) TempDir() string                     { return must(os.MkdirTemp("", "")) }
+func (t *endlessTest) Cleanup(cleanup func())              { t.cleanups = append(t.cleanups, cleanup) }
+func (t *endlessTest) Fatal(values ...any)                 { log.Fatal(values...) }
+func (t *endlessTest) Fatalf(format string, values ...any) { log.Fatalf(format, values...) }
