@@ -5,7 +5,8 @@ const stopping = new AbortController();
 process.once("SIGTERM", () => stopping.abort());
 
 const client = new Client();
-await client.work({ group: "workers", topics: "hello", concurrency: 8, signal: stopping.signal }, async (job) => {
+const options = { group: "workers", topics: "hello", concurrency: 8, signal: stopping.signal, stopTimeoutMs: 20_000 };
+await client.work(options, async (job) => {
   console.log(`${job.offset} ${job.value}`);
 });
 await client.close();

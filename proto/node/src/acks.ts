@@ -2,6 +2,7 @@
 
 import { itemError, type MqError } from "./errors.js";
 import { type Ack, AckAction, type AckResult, type WorkRequest } from "./generated/mq/v1/queue_service.js";
+import type { Renewal } from "./lock.js";
 import { required } from "./records.js";
 
 /** The broker's limit for one request. */
@@ -10,13 +11,27 @@ const TOKENS_MAX = 10_000;
 /** An acknowledgement without its lock tokens. Those that have the same object share a message. */
 export type Decision = Omit<Ack, "lockTokens">;
 
-export const ACCEPT: Decision = { action: AckAction.ACK_ACTION_ACCEPT, reason: "" };
-export const RELEASE: Decision = { action: AckAction.ACK_ACTION_RELEASE, reason: "" };
-export const RETURN: Decision = { action: AckAction.ACK_ACTION_RETURN, reason: "" };
+export const ACCEPT = decisionFor(AckAction.ACK_ACTION_ACCEPT);
+export const RELEASE = decisionFor(AckAction.ACK_ACTION_RELEASE);
+export const RETURN = decisionFor(AckAction.ACK_ACTION_RETURN);
+
+export function postponement(delayMs: number): Decision {
+  return { ...decisionFor(AckAction.ACK_ACTION_POSTPONE), postponeMs: BigInt(delayMs) };
+}
+
+export function rejection(reason: string): Decision {
+  return { ...decisionFor(AckAction.ACK_ACTION_REJECT), reason };
+}
+
+function decisionFor(action: AckAction): Decision {
+  return { action, reason: "", postponeMs: 0n };
+}
 
 interface Entry {
   token: Buffer;
   decision: Decision;
+  /** Set if the entry only extends the lock of a running job. */
+  renewal: Renewal | undefined;
 }
 
 export class Acks {
@@ -36,18 +51,26 @@ export class Acks {
   }
 
   add(token: Buffer, decision: Decision): void {
-    this.#unsent.push({ token, decision });
+    this.#unsent.push({ token, decision, renewal: undefined });
+  }
+
+  renew(renewal: Renewal): void {
+    const decision = { ...decisionFor(AckAction.ACK_ACTION_RENEW), delayMs: renewal.holdMs };
+    this.#unsent.push({ token: renewal.token, decision, renewal });
   }
 
   takeRequests(): WorkRequest[] {
+    // The renewal of a job that has ended would fail, and make the job's own acknowledgement look refused.
+    this.#unsent = this.#unsent.filter(({ renewal }) => renewal?.isPending() ?? true);
+
     const requests = [];
     while (this.#unsent.length > 0) {
       const entries = this.#unsent.splice(0, TOKENS_MAX);
       const byDecision = new Map<Decision, Ack>();
       for (const { token, decision } of entries) {
-        const ack = byDecision.get(decision) ?? { ...decision, lockTokens: [] };
-        ack.lockTokens.push(token);
-        byDecision.set(decision, ack);
+        const ack = byDecision.get(decision);
+        if (ack === undefined) byDecision.set(decision, { ...decision, lockTokens: [token] });
+        else ack.lockTokens.push(token);
       }
 
       this.#sent.push({ id: ++this.#lastId, entries });
@@ -56,7 +79,10 @@ export class Acks {
     return requests;
   }
 
-  /** Takes the result of all requests up to one. Returns an error if a job's outcome was refused for good. */
+  /**
+   * Takes the result of all requests up to one. Returns an error if a job's outcome was refused for good, except for the lost
+   * lock of a job that has not succeeded.
+   */
   answered({ correlationId, failures }: AckResult): MqError | undefined {
     const errors = new Map<string, MqError>();
     for (const failure of failures) {
@@ -67,10 +93,11 @@ export class Acks {
     let lost: MqError | undefined;
     while (this.isInFlight && this.#sent[0].id <= correlationId) {
       const { entries } = required(this.#sent.shift());
-      for (const entry of errors.size > 0 ? entries : []) {
-        const error = errors.get(entry.token.toString("hex"));
+      for (const entry of entries) {
+        const error = errors.size > 0 ? errors.get(entry.token.toString("hex")) : undefined;
         if (error?.transient) this.#refused.push(entry);
-        else if (entry.decision !== RETURN) lost ??= error;
+        else if (entry.renewal !== undefined) entry.renewal.answered(error);
+        else if (entry.decision === ACCEPT || (entry.decision !== RETURN && error?.reason !== "LOCK_LOST")) lost ??= error;
       }
     }
     return lost;
@@ -89,7 +116,7 @@ export class Acks {
 
   /** The jobs that must stay locked until their acknowledgements arrive. */
   heldTokens(): Buffer[] {
-    return this.#all().flatMap(({ token, decision }) => (decision === RETURN ? [] : [token]));
+    return this.#all().flatMap(({ token, decision, renewal }) => (decision === RETURN || renewal !== undefined ? [] : [token]));
   }
 
   #all(): Entry[] {

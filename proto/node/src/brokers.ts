@@ -1,6 +1,8 @@
 /** The connections to the brokers, and the choice of a broker and a pause for each attempt of a request. */
 
-import { Client as Channel, Metadata } from "@grpc/grpc-js";
+import { Metadata } from "@grpc/grpc-js";
+import { Connections, type Lease } from "./connections.js";
+import { detached } from "./context.js";
 import { asMqError, closedError, MqError, statusError } from "./errors.js";
 import type { Settings } from "./options.js";
 import { onAbort, pause } from "./signals.js";
@@ -13,22 +15,6 @@ const RETRY_AFTER_MAX_MS = 5_000;
 /** Finds a broker that hangs. It doubles each time that it passes, for slow networks. */
 const FIRST_ATTEMPT_TIMEOUT_MS = 10_000;
 
-const CHANNEL_OPTIONS = {
-  "grpc.max_receive_message_length": -1,
-  "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 5_000,
-  // By default, gRPC would wait for up to two minutes before it tries a broker again, and 30 s before it resolves its name.
-  "grpc.initial_reconnect_backoff_ms": 100,
-  "grpc.max_reconnect_backoff_ms": 1_000,
-  "grpc.dns_min_time_between_resolutions_ms": 1_000,
-  "grpc.service_config_disable_resolution": 1,
-  "grpc.enable_http_proxy": 0,
-  "grpc.enable_channelz": 0,
-  "grpc.use_local_subchannel_pool": 1,
-  // HTTP/2's default of 64 KiB would limit a consumer to that much for each round trip.
-  "grpc-node.flow_control_window": 4 << 20,
-};
-
 /** A method of a generated service definition. */
 export interface Method<Request, Response> {
   path: string;
@@ -40,17 +26,17 @@ export class Brokers {
   /** The index of the broker at which a request begins. */
   preferred = 0;
   isClosed = false;
-  readonly channels: Channel[];
+  readonly connections: Connections[];
   /** Cancels each call in progress. Closing a channel would leave those running. */
   readonly cancellers = new Set<() => void>();
 
   constructor(readonly settings: Settings) {
-    this.channels = settings.addresses.map((address) => new Channel(`dns:${address}`, settings.security, CHANNEL_OPTIONS));
+    this.connections = settings.endpoints.map(({ address, security }) => new Connections(address, security));
   }
 
-  warn(problem: string): void {
-    this.settings.logger.warn(`mq: ${problem}`);
-  }
+  readonly warn = (problem: string): void => {
+    detached(() => this.settings.logger.warn(`mq: ${problem}`));
+  };
 
   /** Repeats a request until it succeeds, fails for good, or the client's timeout has passed. */
   async call<Request, Response>(method: Method<Request, Response>, request: Request, signal?: AbortSignal): Promise<Response> {
@@ -91,8 +77,15 @@ export class Brokers {
   close(): void {
     this.isClosed = true;
     for (const cancel of this.cancellers) cancel();
-    for (const channel of this.channels) channel.close();
+    for (const connections of this.connections) connections.close();
   }
+}
+
+interface RetryOptions {
+  /** Limits the timeout of the first attempt. */
+  timeoutMaxMs?: number;
+  /** True for streams and long polls, which must not use up the connection of other calls. */
+  isLongCall?: boolean;
 }
 
 /**
@@ -107,28 +100,41 @@ export class Retry {
   #index = 0;
   #hasFailed = false;
   #timeoutMs: number;
+  readonly #isLongCall: boolean;
 
   constructor(
     readonly brokers: Brokers,
-    timeoutMaxMs = Number.POSITIVE_INFINITY,
+    { timeoutMaxMs = Number.POSITIVE_INFINITY, isLongCall = false }: RetryOptions = {},
   ) {
+    this.#isLongCall = isLongCall;
     this.#timeoutMs = Math.min(FIRST_ATTEMPT_TIMEOUT_MS, brokers.settings.timeoutMs / 2, timeoutMaxMs);
   }
 
   /** Returns the error instead of throwing it. */
-  async attempt<Request, Response>(
+  attempt<Request, Response>(
     method: Method<Request, Response>,
     request: Request,
     signal?: AbortSignal,
     remainingMs = Number.POSITIVE_INFINITY,
   ): Promise<Response | MqError> {
+    return detached(() => this.#attempt(method, request, signal, remainingMs));
+  }
+
+  async #attempt<Request, Response>(
+    method: Method<Request, Response>,
+    request: Request,
+    signal: AbortSignal | undefined,
+    remainingMs: number,
+  ): Promise<Response | MqError> {
+    let lease: Lease | undefined;
     let cancel = (): void => {};
     let unregister = (): void => {};
     try {
       // An encoder's failure inside gRPC would look like a broken connection, and be retried.
       const encoded = method.requestSerialize(request);
       const metadata = await this.brokers.metadata();
-      const { address, channel } = this.choose();
+      lease = this.choose();
+      const { address, channel } = lease;
       const deadline = Date.now() + Math.max(Math.min(this.#timeoutMs, remainingMs), PAUSE_MIN_MS);
 
       const response = await new Promise<Response>((resolve, reject) => {
@@ -153,12 +159,16 @@ export class Retry {
     } finally {
       this.brokers.cancellers.delete(cancel);
       unregister();
+      lease?.release(false);
     }
   }
 
-  choose(): { address: string; channel: Channel } {
+  choose(): Lease {
+    // A connection that is opened after the client's end would never be closed.
+    if (this.brokers.isClosed) throw closedError();
     if (!this.#hasFailed) this.#index = this.brokers.preferred;
-    return { address: this.brokers.settings.addresses[this.#index], channel: this.brokers.channels[this.#index] };
+    const connections = this.brokers.connections[this.#index];
+    return this.#isLongCall ? connections.leaseForLongCall() : connections.leaseForShortCall();
   }
 
   succeeded(): void {
@@ -172,7 +182,7 @@ export class Retry {
     if (this.brokers.isClosed) return closedError().withOutcome(error.outcomeUnknown);
     if (!error.transient) return error;
 
-    const next = (this.#index + 1) % this.brokers.channels.length;
+    const next = (this.#index + 1) % this.brokers.connections.length;
     if (error.isSilence && this.brokers.preferred === this.#index) this.brokers.preferred = next;
     this.#index = next;
     this.#hasFailed = true;

@@ -6,7 +6,7 @@
  */
 
 import { MqError } from "./errors.js";
-import type { Send } from "./ledger.js";
+import type { Settler } from "./send.js";
 
 /** The memory of a buffered record and its promise besides the data. */
 const RECORD_OVERHEAD_BYTES = 400;
@@ -23,7 +23,7 @@ export class SendBuffer {
    * Counts a record until the returned send is settled. Throws if the buffer is full. The last record may exceed the limit, so
    * that one of any size can be sent.
    */
-  admit<T>(send: Send<T>, sizeBytes: number): Send<T> {
+  admit<T>(send: Settler<T>, sizeBytes: number): Settler<T> {
     if (this.#usedBytes >= this.limitBytes) {
       const problem = `the send buffer of ${this.limitBytes} bytes is full; await waitForRoom() before sending, or raise bufferBytes`;
       this.#refusal ??= new MqError("RESOURCE_EXHAUSTED", problem, { transient: true });
@@ -34,7 +34,6 @@ export class SendBuffer {
     this.#refusal = undefined;
     this.#usedBytes += shareBytes;
     return {
-      promise: send.promise,
       resolve: (value) => {
         this.#release(shareBytes);
         send.resolve(value);

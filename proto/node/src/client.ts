@@ -6,13 +6,23 @@ import { type Consumer, type ConsumerOptions, openConsumer } from "./consumer.js
 import { closedError, MqError } from "./errors.js";
 import { AdminServiceService, CreateTopicRequest } from "./generated/mq/v1/admin_service.js";
 import { ConfigureQueueRequest, QueueServiceService } from "./generated/mq/v1/queue_service.js";
-import { type AtomicOptions, type Stored, sendAtomic, sendOnce, type Write } from "./keyed.js";
+import { callSendHook } from "./hooks.js";
+import { type AtomicOptions, type Stored, sendAtomic, sendOnce } from "./keyed.js";
 import { queued } from "./lane.js";
 import { Ledger } from "./ledger.js";
 import { type ClientOptions, complete, text, wholeNumber } from "./options.js";
 import { type BatchHandler, processBatches } from "./process.js";
 import { openReader, type ReadOptions } from "./reader.js";
-import { type OutgoingRecord, outgoing, type Position, type ReceivedRecord, required, type SendOptions } from "./records.js";
+import {
+  type OutgoingRecord,
+  outgoing,
+  type Position,
+  type ReceivedRecord,
+  required,
+  type SendOptions,
+  type Write,
+} from "./records.js";
+import { type Settler, settleBoth } from "./send.js";
 import { Topic } from "./topic.js";
 import type { JobHandler, WorkOptions } from "./work.js";
 import { Worker } from "./worker.js";
@@ -48,14 +58,20 @@ export class Client {
    */
   send(topic: string, record: OutgoingRecord, options: SendOptions = {}): Promise<Position> {
     const send = this.#ledger.add<Position>();
+    let settler: Settler<Position> = send;
     try {
       if (this.#isClosing) throw closedError();
-      const entry = queued(outgoing(record, options), send, this.#brokers.settings.deliveryTimeoutMs);
+      const converted = outgoing(record, options);
       const name = text("the topic", topic);
-      entry.send = this.#buffer.admit(send, entry.sizeBytes);
+      const { hooks, deliveryTimeoutMs } = this.#brokers.settings;
+      const hooked = hooks.send && callSendHook(hooks.send, { ...options, topic, record }, converted, this.#brokers.warn);
+      if (hooked !== undefined) settler = settleBoth(hooked, send);
+
+      const entry = queued(converted, settler, deliveryTimeoutMs);
+      entry.send = this.#buffer.admit(settler, entry.sizeBytes);
       this.#topic(name).add(entry);
     } catch (error) {
-      send.reject(error);
+      settler.reject(error);
     }
     return send.promise;
   }
@@ -65,7 +81,11 @@ export class Client {
     return this.#buffer.waitForRoom();
   }
 
-  /** Waits for all records that were sent before. Rejects with the first failure since the last flush that nobody awaited. */
+  /**
+   * Waits for the records that were sent before: in a handler for its own, and elsewhere for all of the client. Rejects if one
+   * has failed that nobody has awaited. Outside handlers, that can be the record of another caller who has not flushed yet,
+   * but that caller's own flush still rejects.
+   */
   flush(): Promise<void> {
     return this.#ledger.flush();
   }
@@ -90,15 +110,20 @@ export class Client {
 
   /** Joins a group. When this resolves, the group's position is fixed, so "latest" misses no record that is sent afterwards. */
   consume(options: ConsumerOptions): Promise<Consumer> {
-    return openConsumer(this.#brokers, this.#ledger, options);
+    const sendDeadLetter = async (topic: string, record: OutgoingRecord): Promise<void> => {
+      await this.waitForRoom();
+      await this.send(topic, record);
+    };
+    return openConsumer(this.#brokers, sendDeadLetter, options);
   }
 
   /**
    * Stores the handler's results and commits their input in one atomic call, so each record has its effect exactly once. After
-   * a failure, the handler gets the same records again, so it should have no other effect. Resolves after the signal.
+   * a failure, the handler gets the same records again, so it should have no other effect. If the results are too large for
+   * one call, it gets the records again in smaller batches. Resolves after the signal.
    */
   process(options: ConsumerOptions, handler: BatchHandler): Promise<void> {
-    return processBatches(this.#brokers, this.#ledger, options, handler);
+    return processBatches(this.#brokers, options, handler);
   }
 
   /**
@@ -106,7 +131,7 @@ export class Client {
    * transient, and keeps its running jobs meanwhile. After the signal, it resolves when the acknowledgements are durable.
    */
   async work(options: WorkOptions, handler: JobHandler): Promise<void> {
-    await new Worker(this.#brokers, this.#ledger, options, handler).run(options.signal);
+    await new Worker(this.#brokers, options, handler).run(options.signal);
   }
 
   /** Reads one partition without a group. The position is fixed when this resolves. */
@@ -154,7 +179,7 @@ export class Client {
     this.#isClosing = true;
     const giveUp = setTimeout(() => this.#brokers.close(), this.#brokers.settings.timeoutMs);
     try {
-      await this.flush();
+      await this.#ledger.flushAll();
     } finally {
       clearTimeout(giveUp);
       this.#brokers.close();

@@ -1,18 +1,18 @@
-/** The consumer that programs iterate over. */
+/** The consumer that programs iterate over, or run with a handler. */
 
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Brokers, PAUSE_MAX_MS, PAUSE_MIN_MS } from "./brokers.js";
+import { callHandler, senders } from "./context.js";
 import { MqError } from "./errors.js";
 import { AdminServiceService } from "./generated/mq/v1/admin_service.js";
 import { FetchOffsetsRequest, GroupServiceService, ReceiveStart } from "./generated/mq/v1/group_service.js";
-import type { Ledger, Lost } from "./ledger.js";
+import { withHandlerHook } from "./hooks.js";
 import { Member } from "./member.js";
 import { text, topicNames, wholeNumber } from "./options.js";
-import { offsetSpec, type ReceivedRecord, received, required, type Start } from "./records.js";
+import { Owner } from "./owner.js";
+import { type Slice, slices } from "./progress.js";
+import { offsetSpec, type ReceivedRecord, required, type Start } from "./records.js";
+import { type ErrorHandler, Recoverer, type Sender } from "./recovery.js";
 import { onAbort, pause } from "./signals.js";
-
-/** How often a slow program's progress is committed. */
-const COMMIT_INTERVAL_MS = 1_000;
 
 export interface ConsumerOptions {
   group: string;
@@ -34,9 +34,17 @@ export interface ConsumerOptions {
  * progress again. Leaving the loop in any way closes the consumer.
  */
 export interface Consumer extends AsyncIterable<ReceivedRecord> {
+  /**
+   * Calls a handler for each record, instead of a loop, and resolves when the consumer is closed. If the handler throws, this
+   * rejects with a `RecordError`, unless `onError` chooses to retry, skip or dead-letter the record.
+   */
+  run(handler: RecordHandler, onError?: ErrorHandler): Promise<void>;
   /** Ends the loop after the record in progress, commits, and leaves the group. The body of the loop must not await this. */
   close(): Promise<void>;
 }
+
+/** The record is finished when the handler returns. */
+export type RecordHandler = (record: ReceivedRecord) => unknown;
 
 export function startMessage(options: ConsumerOptions): ReceiveStart {
   return ReceiveStart.create({
@@ -48,7 +56,7 @@ export function startMessage(options: ConsumerOptions): ReceiveStart {
   });
 }
 
-export async function openConsumer(brokers: Brokers, ledger: Ledger, options: ConsumerOptions): Promise<Consumer> {
+export async function openConsumer(brokers: Brokers, send: Sender, options: ConsumerOptions): Promise<Consumer> {
   const start = startMessage(options);
   const member = new Member(brokers, start);
   const unregister = onAbort(options.signal, () => member.beginClosing());
@@ -69,8 +77,25 @@ export async function openConsumer(brokers: Brokers, ledger: Ledger, options: Co
   }
 
   // There is one iterator, so that a second loop cannot finish the record of the first.
-  const records = iterate(member, ledger, close);
-  return { [Symbol.asyncIterator]: () => records, close };
+  let records: AsyncIterator<ReceivedRecord> | undefined;
+  let isTaken = false;
+  const takeSlices = (): AsyncIterable<Slice> => {
+    if (isTaken) throw new Error("the consumer already has a loop or a handler; open another one with consume()");
+    isTaken = true;
+    return slices(member, close);
+  };
+  return {
+    [Symbol.asyncIterator]: () => {
+      records ??= iterate(takeSlices());
+      return records;
+    },
+    run: async (handler, onError = () => ({ action: "stop" })) => {
+      const hooked = withHandlerHook(brokers.settings.hooks.handle, start.group, handler);
+      const recoverer = new Recoverer(start.group, onError, send);
+      for await (const slice of takeSlices()) await handleSlice(member, slice, hooked, recoverer);
+    },
+    close,
+  };
 }
 
 /** Waits until the group has an offset for each partition. A broker commits one when it first assigns the partition. */
@@ -92,27 +117,45 @@ async function awaitOffsets(brokers: Brokers, { group, topics }: ReceiveStart, m
   }
 }
 
-async function* iterate(member: Member, ledger: Ledger, close: () => Promise<void>): AsyncGenerator<ReceivedRecord, void> {
-  let lost: Lost;
-  try {
-    for (let batch = await member.take(); batch !== undefined; batch = await member.take()) {
-      const before = ledger.mark();
-      const endsAt = performance.now() + COMMIT_INTERVAL_MS;
-      let count = 0;
-      try {
-        while (count < batch.records.length && !batch.isInterrupted && performance.now() < endsAt) {
-          yield received(batch.partition.name, batch.records[count]);
-          count++;
-        }
-      } finally {
-        lost = await new Promise<Lost>((resolve) => ledger.afterSends(before, resolve));
-        member.handled(lost ? 0 : count);
+/** The body of the loop is the handler. Each request for a record gives the loop's context the owner of the body's sends. */
+function iterate(source: AsyncIterable<Slice>): AsyncIterableIterator<ReceivedRecord> {
+  const outer = Owner.current();
+  let owner = new Owner(outer);
+  const records = (async function* () {
+    for await (const slice of source) {
+      for (let record = slice.next(); record !== undefined; record = slice.next()) {
+        slice.begin(owner);
+        yield record;
+        slice.finish();
       }
-      if (lost) throw lost.error;
-      // A loop that never waits for I/O would keep the commit from being sent, and signals from being handled.
-      await nextTurn();
     }
-  } finally {
-    await close();
+  })();
+
+  const next = records.next.bind(records);
+  records.next = () => {
+    owner = new Owner(outer);
+    senders.enterWith(owner);
+    return next();
+  };
+  return records;
+}
+
+/** A retry ends the slice, so that the records before it are committed during the delay. */
+async function handleSlice(member: Member, slice: Slice, handler: RecordHandler, recoverer: Recoverer): Promise<void> {
+  for (let record = slice.next(); record !== undefined; record = slice.next()) {
+    const retryAt = recoverer.retryAt(record);
+    if (retryAt > 0) await member.changes.until(() => slice.batch.isInterrupted || performance.now() >= retryAt);
+    if (slice.batch.isInterrupted) return;
+
+    const owner = new Owner();
+    slice.begin(owner);
+    try {
+      const completion = callHandler(owner, handler, record);
+      if (completion !== undefined) await completion;
+    } catch (error) {
+      await slice.abandon();
+      if (!(await recoverer.recover(record, error))) return;
+    }
+    slice.finish();
   }
 }

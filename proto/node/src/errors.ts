@@ -1,5 +1,6 @@
 /** Errors, and whether a request is worth another attempt. */
 
+import { inspect } from "node:util";
 import { type ServiceError, status } from "@grpc/grpc-js";
 import { ErrorReason, type ItemError } from "./generated/mq/v1/error.js";
 
@@ -9,6 +10,8 @@ const TRANSPORT_CODES = new Set(["UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", 
 const REPEATABLE_REASONS = new Set(["OUTCOME_UNKNOWN", "SESSION_EXPIRED", "RESPONSES_NOT_READ"]);
 /** How grpc-js reports a call that never had a connection. */
 const NOT_SENT = /^(No connection established|Name resolution failed)/;
+/** The number of characters that a dead letter keeps of its reason. */
+const REASON_LENGTH_MAX = 200;
 
 interface Details {
   transient?: boolean;
@@ -61,6 +64,11 @@ export class MqError extends Error {
     return this.reason === "UNKNOWN_PRODUCER" || this.reason === "OUT_OF_ORDER_SEQUENCE" || this.reason === "FENCED_EPOCH";
   }
 
+  /** @internal Whether a request with fewer records could succeed. */
+  get mayBeTooLarge(): boolean {
+    return this.reason === "BATCH_TOO_LARGE" || this.reason === "INVALID_REQUEST";
+  }
+
   /** @internal A copy that speaks for all attempts. A refusal says nothing about the attempts before it. */
   withOutcome(outcomeUnknown: boolean): MqError {
     return new MqError(this.reason, this.#problem, { ...this.#details, outcomeUnknown });
@@ -77,6 +85,18 @@ export function unconfirmedError(problem: string): MqError {
 
 export function asMqError(thrown: unknown): MqError {
   return thrown instanceof MqError ? thrown : new MqError("INTERNAL", String(thrown), { cause: thrown });
+}
+
+/** The message of whatever a program has thrown. */
+export function errorText(thrown: unknown): string {
+  if (thrown instanceof Error) return String(thrown.message || thrown.name);
+  return typeof thrown === "string" ? thrown : inspect(thrown);
+}
+
+/** The reason for a dead letter. A broker refuses a whole request for half of a surrogate pair. */
+export function reasonText(thrown: unknown): string {
+  const characters = [...errorText(thrown).slice(0, 2 * REASON_LENGTH_MAX)];
+  return Buffer.from(characters.slice(0, REASON_LENGTH_MAX).join("")).toString();
 }
 
 function refusal(reason: string, problem: string, isRetriable: boolean, retryAfterMs: number): MqError {

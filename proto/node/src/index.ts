@@ -1,11 +1,14 @@
 /** The Node.js client of mq. `mq-client/testing` starts a broker for a test, and `mq-client/v1/*` has the generated stubs. */
 
 export { Client, type TopicOptions } from "./client.js";
-export type { Consumer, ConsumerOptions } from "./consumer.js";
+export type { Consumer, ConsumerOptions, RecordHandler } from "./consumer.js";
 export { MqError } from "./errors.js";
-export type { AtomicOptions, Stored, Write } from "./keyed.js";
-export type { ClientOptions, Logger, TlsOptions } from "./options.js";
+export type { HandlerHook, Hooks, SendHook, SendOutcome } from "./hooks.js";
+export type { AtomicOptions, Stored } from "./keyed.js";
+export type { ClientOptions, Logger } from "./options.js";
 export type { BatchHandler } from "./process.js";
 export type { ReadOptions } from "./reader.js";
-export type { Data, Header, OutgoingRecord, Position, ReceivedRecord, SendOptions, Start } from "./records.js";
-export { type Job, type JobHandler, Reject, RetryAfter, type WorkOptions } from "./work.js";
+export type { Data, Header, OutgoingRecord, Position, ReceivedRecord, SendOptions, Start, Write } from "./records.js";
+export { type ErrorHandler, RecordError, type Recovery } from "./recovery.js";
+export type { TlsOptions } from "./tls.js";
+export { type AbortKind, type Job, JobAborted, type JobHandler, Postpone, Reject, RetryAfter, type WorkOptions } from "./work.js";

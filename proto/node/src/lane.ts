@@ -7,11 +7,12 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Brokers, PAUSE_MIN_MS, Retry } from "./brokers.js";
+import { detached } from "./context.js";
 import { MqError } from "./errors.js";
 import type { Topic as Description } from "./generated/mq/v1/admin_service.js";
 import { ProduceRequest, type ProducerIdentity, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
-import type { Send } from "./ledger.js";
 import { ANY_PARTITION, type Outgoing, type Position } from "./records.js";
+import type { Settler } from "./send.js";
 
 const BATCH_COUNT_MAX = 10_000;
 /** Below the default of max.message.bytes. */
@@ -26,7 +27,7 @@ export interface Queued extends Outgoing {
   sizeBytes: number;
   deadline: number;
   /** Undefined once the record is settled. */
-  send: Send<Position> | undefined;
+  send: Settler<Position> | undefined;
 }
 
 /** What a lane needs of its topic. */
@@ -44,7 +45,7 @@ export interface Router {
   producerIdAfter(retry: Retry, lastId: bigint): Promise<bigint | MqError>;
 }
 
-export function queued({ message, partition }: Outgoing, send: Send<Position>, timeoutMs: number): Queued {
+export function queued({ message, partition }: Outgoing, send: Settler<Position>, timeoutMs: number): Queued {
   let sizeBytes = OVERHEAD_BYTES + (message.key?.length ?? 0) + (message.value?.length ?? 0);
   for (const { key, value } of message.headers) sizeBytes += OVERHEAD_BYTES + key.length + (value?.length ?? 0);
   return { message, partition, sizeBytes, deadline: performance.now() + timeoutMs, send };
@@ -91,13 +92,13 @@ export class Lane {
 
   add(entry: Queued): void {
     this.#queue.push(entry);
-    if (!this.#isRunning) void this.#run();
+    if (!this.#isRunning) void detached(() => this.#run());
   }
 
   async #run(): Promise<void> {
     this.#isRunning = true;
     const { brokers } = this.topic;
-    const retry = new Retry(brokers, brokers.settings.deliveryTimeoutMs);
+    const retry = new Retry(brokers, { timeoutMaxMs: brokers.settings.deliveryTimeoutMs });
     while (this.#inDoubt !== undefined || this.#queue.length > 0) {
       // The sends of one turn of the event loop count as concurrent, among them those that the last batch has resumed.
       await nextTurn();
@@ -172,7 +173,7 @@ export class Lane {
   #failed(batch: Queued[], error: MqError, began: number): void {
     if (error.outcomeUnknown) this.#inDoubt = batch;
     const isRepeatable = error.transient || error.isStaleProducer;
-    const isDivisible = batch.length > 1 && (error.reason === "BATCH_TOO_LARGE" || error.reason === "INVALID_REQUEST");
+    const isDivisible = batch.length > 1 && error.mayBeTooLarge;
 
     if (this.#inDoubt !== undefined) {
       if (!error.transient) fail(batch, error.withOutcome(true));

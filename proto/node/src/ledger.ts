@@ -1,130 +1,67 @@
 /**
- * Keeps commits and acknowledgements behind the records that were sent before them.
+ * Reports each failed send of a client to whoever answers for it.
  *
- * A handler may send its results without waiting. If its input were committed first, a crash would lose both. The commit
- * therefore waits at a barrier, and is not made if one of the handler's sends has failed unobserved.
+ * That is the program if it has observed the send's promise, or else the handler that has made the send. Outside handlers, it
+ * is the flush on whose trail the send lies. A failure that no flush has claimed is also reported by the next one, because the
+ * send may have been made for that caller in another context.
  */
 
+import { Account } from "./account.js";
+import { senders } from "./context.js";
 import { addUnaccounted } from "./exit.js";
+import { Owner } from "./owner.js";
+import { type Failure, Send, SendPromise, type Settler } from "./send.js";
+import { claimTrail, TrailSend } from "./trail.js";
 
-/** A promise that notices when the program awaits it or adds a callback, and is therefore responsible for a failure. */
-class ObservedPromise<T> extends Promise<T> {
-  isObserved = false;
-  /** The failed sends among which this one is counted until somebody takes responsibility for it. */
-  dropped: DroppedSends | undefined;
-
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
-  }
-
-  // biome-ignore lint/suspicious/noThenProperty: the class is a promise
-  override then<Fulfilled = T, Rejected = never>(
-    onFulfilled?: ((value: T) => Fulfilled | PromiseLike<Fulfilled>) | null,
-    onRejected?: ((reason: unknown) => Rejected | PromiseLike<Rejected>) | null,
-  ): Promise<Fulfilled | Rejected> {
-    this.isObserved = true;
-    this.accountFor();
-    return super.then(onFulfilled, onRejected);
-  }
-
-  /** Keeps the failure of this send from failing the process. */
-  accountFor(): void {
-    this.dropped?.add(-1);
-    this.dropped = undefined;
-  }
-}
-
-/** Counts the unobserved failures until a flush reports one of them, which stands for all. */
-class DroppedSends {
-  #count = 0;
-  #isReported = false;
-
-  add(change: number): void {
-    if (this.#isReported) return;
-    this.#count += change;
-    addUnaccounted(change);
-  }
-
-  report(): void {
-    this.add(-this.#count);
-    this.#isReported = true;
-  }
-}
-
-/** Counts the sends between two barriers. */
-interface Generation {
-  unsettledCount: number;
-  /** Set when a barrier ends the generation, and resolved when it and all before it are settled. */
-  settled?: Promise<void>;
-  resolve?: () => void;
-}
-
-interface Failure {
-  number: number;
-  promise?: { isObserved: boolean; accountFor(): void };
-  error?: unknown;
-  next?: Failure;
-}
-
-/** The state of the ledger before a handler runs. */
-export interface Mark {
-  sendsCount: number;
-  lastFailure: Failure;
-}
-
-export interface Send<T> {
+export interface PendingSend<T> extends Settler<T> {
   promise: Promise<T>;
-  resolve(value: T): void;
-  reject(error: unknown): void;
 }
-
-/** The error of a send for which nobody has waited. */
-export type Lost = { error: unknown } | undefined;
 
 export class Ledger {
-  #sendsCount = 0;
-  /** The unsettled sends, oldest first. Only the last generation takes new ones, and the first is never empty. */
-  readonly #generations: Generation[] = [];
-  /** Ends a list that only marks refer to, so the garbage collector frees what no handler can be asked about. */
-  #lastFailure: Failure = { number: 0 };
-  /** The failure that the next flush reports. */
-  #unflushed: Failure | undefined;
-  #dropped = new DroppedSends();
+  /** Counts all sends of the client, but has only the failures of those outside handlers. */
+  readonly #account = new Account();
+  /** The unclaimed failure that a flush has reported last. */
+  #lastUnclaimed: Failure;
   #lastLogged: unknown;
 
-  constructor(readonly warn: (problem: string) => void) {}
+  constructor(readonly warn: (problem: string) => void) {
+    // Before Node.js 24, tasks that have begun before the storage's first use share one context.
+    senders.enterWith(senders.getStore());
+  }
 
-  add<T>(): Send<T> {
-    let generation = this.#generations.at(-1);
-    if (generation === undefined || generation.settled !== undefined) {
-      generation = { unsettledCount: 0 };
-      this.#generations.push(generation);
-    }
-    generation.unsettledCount++;
+  add<T>(): PendingSend<T> {
+    const handlerAccount = Owner.current()?.openAccount();
+    const send = handlerAccount === undefined ? new TrailSend(this) : new Send();
+    const generation = this.#account.begin();
+    const handlerGeneration = handlerAccount?.begin();
     addUnaccounted(1);
-    const number = ++this.#sendsCount;
+
+    const settle = (): void => {
+      send.isSettled = true;
+      if (send instanceof TrailSend) send.shortenTrail();
+      addUnaccounted(-1);
+      this.#account.settle(generation);
+      if (handlerGeneration !== undefined) handlerAccount?.settle(handlerGeneration);
+    };
 
     let resolve: (value: T) => void;
     let reject: (error: unknown) => void;
-    const promise = new ObservedPromise<T>((...settlers) => {
-      [resolve, reject] = settlers;
+    const promise = new SendPromise<T>(send, (onValue, onError) => {
+      resolve = onValue;
+      reject = onError;
     });
     return {
       promise,
       resolve: (value) => {
         resolve(value);
-        this.#settle(generation);
+        settle();
       },
       reject: (error) => {
         reject(error);
-        if (!promise.isObserved) {
-          // The program may await the promise later, or rely on `flush`, so Node must not end it for an unhandled rejection.
-          Promise.prototype.then.call(promise, undefined, () => {});
-          promise.dropped = this.#dropped;
-          this.#dropped.add(1);
-          this.#noteFailure({ number, promise, error });
-        }
-        this.#settle(generation);
+        promise.silence();
+        send.failure = { error };
+        if (!send.isObserved) this.#noteFailure(send, handlerAccount ?? this.#account);
+        settle();
       },
     };
   }
@@ -136,67 +73,35 @@ export class Ledger {
     return send.promise;
   }
 
-  mark(): Mark {
-    return { sendsCount: this.#sendsCount, lastFailure: this.#lastFailure };
-  }
-
-  /** Calls back when all earlier sends are settled, with the first unobserved failure among those since a mark. */
-  afterSends(from: Mark, callback: (lost: Lost) => void): void {
-    const sendsCount = this.#sendsCount;
-    const report = (): void => {
-      let lost: Lost;
-      for (let failure = from.lastFailure.next; failure !== undefined; failure = failure.next) {
-        if (from.sendsCount < failure.number && failure.number <= sendsCount && !failure.promise?.isObserved) {
-          lost ??= { error: failure.error };
-          // The handler's input is delivered again, so the record is not dropped.
-          failure.promise?.accountFor();
-        }
-      }
-      callback(lost);
-    };
-
-    const barrier = this.#barrier();
-    if (barrier === undefined) report();
-    else barrier.then(report);
-  }
-
+  /** Covers the sends of the running handler, or outside handlers those of the client. */
   async flush(): Promise<void> {
-    await this.#barrier();
-    const failure = this.#unflushed;
-    this.#unflushed = undefined;
-    if (failure === undefined || failure.promise?.isObserved) return;
+    const owner = Owner.current();
+    if (owner === undefined) return this.flushAll();
 
-    this.#dropped.report();
-    this.#dropped = new DroppedSends();
-    throw failure.error;
+    const failure = await owner.account?.outcome();
+    if (failure !== undefined) throw failure.error;
   }
 
-  #barrier(): Promise<void> | undefined {
-    const newest = this.#generations.at(-1);
-    if (newest !== undefined) {
-      newest.settled ??= new Promise((resolve) => {
-        newest.resolve = resolve;
-      });
-    }
-    return newest?.settled;
+  async flushAll(): Promise<void> {
+    const ownFailure = claimTrail(this);
+    const reportedBefore = this.#lastUnclaimed;
+    this.#lastUnclaimed = (await this.#account.outcome()) ?? this.#lastUnclaimed;
+
+    // An unclaimed failure can belong to any of the flushes that were waiting when the first of them took it.
+    const failure = ownFailure() ?? (this.#lastUnclaimed === reportedBefore ? undefined : this.#lastUnclaimed);
+    if (failure !== undefined) throw failure.error;
   }
 
-  #noteFailure(failure: Failure): void {
-    this.#lastFailure.next = failure;
-    this.#lastFailure = failure;
-    if (this.#unflushed?.promise?.isObserved ?? true) this.#unflushed = { ...failure };
+  #noteFailure(send: Send, account: Account): void {
+    const isClaimed = send instanceof TrailSend && send.isClaimed;
+    if (!isClaimed) account.addFailure(send);
 
     setImmediate(() => {
+      const failure = send.unobservedFailure;
       // The records of a batch share their error.
-      if (failure.promise?.isObserved || failure.error === this.#lastLogged) return;
+      if (failure === undefined || failure.error === this.#lastLogged) return;
       this.#lastLogged = failure.error;
       this.warn(`could not send records: ${failure.error}`);
     });
-  }
-
-  #settle(generation: Generation): void {
-    generation.unsettledCount--;
-    addUnaccounted(-1);
-    while (this.#generations[0]?.unsettledCount === 0) this.#generations.shift()?.resolve?.();
   }
 }

@@ -66,7 +66,7 @@ export class Member implements Listener<ReceiveResponse> {
 
   constructor(brokers: Brokers, start: ReceiveStart) {
     this.#start = { ...start, manual: true, memberId: randomUUID() };
-    this.#retry = new Retry(brokers);
+    this.#retry = new Retry(brokers, { isLongCall: true });
     this.#advance();
   }
 

@@ -1,8 +1,9 @@
 /** The options of a client, and their defaults from the environment. */
 
-import { readFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
-import { type ChannelCredentials, credentials } from "@grpc/grpc-js";
+import type { ChannelCredentials } from "@grpc/grpc-js";
+import type { Hooks } from "./hooks.js";
+import { security, type TlsOptions } from "./tls.js";
 
 const DEFAULT_PORT = "9650";
 const INT32_MAX = 2 ** 31 - 1;
@@ -31,15 +32,8 @@ export interface ClientOptions {
   bufferBytes?: number;
   /** Reports reconnections and failed jobs. The default is `console`. */
   logger?: Logger;
-}
-
-/** The contents of PEM files. */
-export interface TlsOptions {
-  /** The default is MQ_CA, or else Node's own certificate authorities. */
-  ca?: string | Buffer;
-  /** A client certificate and its private key, for mutual TLS. */
-  cert?: string | Buffer;
-  key?: string | Buffer;
+  /** Called around each send and handler. `mq-client/opentelemetry` has hooks for tracing. */
+  hooks?: Hooks;
 }
 
 export interface Logger {
@@ -47,25 +41,26 @@ export interface Logger {
 }
 
 export interface Settings {
-  addresses: string[];
-  security: ChannelCredentials;
+  endpoints: { address: string; security: ChannelCredentials }[];
   /** Returns the header `authorization`. */
   authorization: (() => Promise<string>) | undefined;
   timeoutMs: number;
   deliveryTimeoutMs: number;
   bufferBytes: number;
   logger: Logger;
+  hooks: Hooks;
 }
 
 export function complete(options: ClientOptions): Settings {
+  const brokers = addresses(options.brokers ?? variable("MQ_BROKERS") ?? "127.0.0.1");
   return {
-    addresses: addresses(options.brokers ?? variable("MQ_BROKERS") ?? "127.0.0.1"),
-    security: security(options.tls),
+    endpoints: brokers.map((address) => ({ address, security: security(address, options.tls, variable("MQ_CA")) })),
     authorization: authorization(options),
     timeoutMs: wholeNumber("timeoutMs", options.timeoutMs ?? 30_000, 1, TIMEOUT_MAX_MS),
     deliveryTimeoutMs: wholeNumber("deliveryTimeoutMs", options.deliveryTimeoutMs ?? 120_000, 1, DELIVERY_TIMEOUT_MAX_MS),
     bufferBytes: wholeNumber("bufferBytes", options.bufferBytes ?? 32 << 20, 1),
     logger: options.logger ?? console,
+    hooks: options.hooks ?? {},
   };
 }
 
@@ -108,20 +103,6 @@ function parseAddress(given: string): string {
     throw new TypeError(`"${given}" is not a broker's address; write host, host:port or [::1]:port, and configure TLS separately`);
   }
   return `${host}:${port}`;
-}
-
-function security(tls: TlsOptions | undefined): ChannelCredentials {
-  const caFile = variable("MQ_CA");
-  if (tls === undefined && caFile === undefined) return credentials.createInsecure();
-
-  const pem = (content: string | Buffer | undefined, label: string): Buffer | null => {
-    if (content !== undefined && !content.includes(`${label}-----`)) {
-      throw new TypeError(`expected a ${label.toLowerCase()} in PEM format; pass the content of its file, not the path`);
-    }
-    return content === undefined ? null : Buffer.from(content);
-  };
-  const ca = tls?.ca ?? (caFile === undefined ? undefined : readFileSync(caFile));
-  return credentials.createSsl(pem(ca, "CERTIFICATE"), pem(tls?.key, "PRIVATE KEY"), pem(tls?.cert, "CERTIFICATE"));
 }
 
 function authorization(options: ClientOptions): Settings["authorization"] {

@@ -55,7 +55,7 @@ async function poll<Request, Response, Item extends { error?: ItemError }>(
   itemOf: (response: Response) => Item | undefined,
   signal: AbortSignal | undefined,
 ): Promise<Item | undefined> {
-  const retry = new Retry(brokers);
+  const retry = new Retry(brokers, { isLongCall: true });
   while (!signal?.aborted) {
     let result = await retry.attempt(method, request, signal);
     if (!(result instanceof MqError)) {

@@ -3,8 +3,8 @@
 import { Anchor, type Record as Message, type OffsetSpec, type TopicPartition } from "./generated/mq/v1/record.js";
 import { text, wholeNumber } from "./options.js";
 
-/** A string is stored as UTF-8. Null differs from an empty key or value. */
-export type Data = string | Uint8Array | null;
+/** A string is stored as UTF-8, and a typed array or a DataView as its bytes. Null differs from an empty key or value. */
+export type Data = string | ArrayBufferView | null;
 
 /** Headers are ordered, and their keys may repeat. */
 export interface Header<Value = Buffer | null> {
@@ -48,6 +48,12 @@ export interface SendOptions {
   priority?: number;
 }
 
+/** A record with its destination. */
+export interface Write extends SendOptions {
+  topic: string;
+  record: OutgoingRecord;
+}
+
 /** Where reading begins. A `Date` stands for the first record that was appended at or after it. */
 export type Start = "earliest" | "latest" | bigint | Date;
 
@@ -67,26 +73,30 @@ export function outgoing(record: OutgoingRecord, options: SendOptions): Outgoing
     throw new TypeError(`the timestamp is ${timestamp}; expected a valid Date`);
   }
 
-  let headers = headerList(record.headers).map(({ key, value }) => ({
-    key: text("a header's key", key),
-    value: bytes("a header's value", value),
-  }));
-  const setHeader = (key: string, name: "delayMs" | "ttlMs" | "priority", base: number): void => {
-    if (options[name] === undefined) return;
-    const value = Buffer.from(String(base + wholeNumber(name, options[name], 0, 2 ** 48)));
-    headers = [...headers.filter((header) => header.key !== key), { key, value }];
-  };
-  setHeader("mq-deliver-at", "delayMs", Date.now());
-  setHeader("mq-ttl-ms", "ttlMs", 0);
-  setHeader("mq-priority", "priority", 0);
+  const headers = headerList(record.headers).map(({ key, value }) => header(key, value));
+  const message = { key: bytes("the key", record.key), value: bytes("the value", record.value), headers, timestamp, offset: 0n };
+  const { delayMs, ttlMs, priority } = options;
+  if (delayMs !== undefined) setHeader(message, "mq-deliver-at", String(Date.now() + headerNumber("delayMs", delayMs)));
+  if (ttlMs !== undefined) setHeader(message, "mq-ttl-ms", String(headerNumber("ttlMs", ttlMs)));
+  if (priority !== undefined) setHeader(message, "mq-priority", String(headerNumber("priority", priority)));
 
-  return {
-    message: { key: bytes("the key", record.key), value: bytes("the value", record.value), headers, timestamp, offset: 0n },
-    partition: options.partition === undefined ? ANY_PARTITION : wholeNumber("partition", options.partition),
-  };
+  return { message, partition: options.partition === undefined ? ANY_PARTITION : wholeNumber("partition", options.partition) };
 }
 
-function headerList(headers: OutgoingRecord["headers"]): readonly Header<Data>[] {
+function headerNumber(name: string, value: number): number {
+  return wholeNumber(name, value, 0, 2 ** 48);
+}
+
+/** Replaces all headers with this key. */
+export function setHeader(message: Message, key: string, value: Data): void {
+  message.headers = [...message.headers.filter((other) => other.key !== key), header(key, value)];
+}
+
+function header(key: string, value: Data): Header<Buffer | undefined> {
+  return { key: text("a header's key", key), value: bytes("a header's value", value) };
+}
+
+export function headerList(headers: OutgoingRecord["headers"]): readonly Header<Data>[] {
   if (headers === undefined || Array.isArray(headers)) return headers ?? [];
   // Object.entries would silently find nothing in a Map.
   if (Symbol.iterator in headers) throw new TypeError("the headers are a collection; expected an array or a plain object");
@@ -95,7 +105,9 @@ function headerList(headers: OutgoingRecord["headers"]): readonly Header<Data>[]
 
 function bytes(name: string, data: Data | undefined): Buffer | undefined {
   if (data === null || data === undefined) return undefined;
-  if (typeof data === "string" || ArrayBuffer.isView(data)) return Buffer.from(data);
+  if (typeof data === "string" || data instanceof Uint8Array) return Buffer.from(data);
+  // Buffer.from would keep only one byte of each element.
+  if (ArrayBuffer.isView(data)) return Buffer.from(new Uint8Array(data.buffer, data.byteOffset, data.byteLength));
   throw new TypeError(`${name} has the type ${typeof data}; expected a string or bytes, for example from JSON.stringify()`);
 }
 
@@ -109,6 +121,10 @@ export function received(from: TopicPartition, message: Message): ReceivedRecord
     headers: message.headers.map(({ key, value }) => ({ key, value: value ?? null })),
     timestamp: required(message.timestamp),
   };
+}
+
+export function positionText({ topic, partition, offset }: Position): string {
+  return `${topic}/${partition}@${offset}`;
 }
 
 export function offsetSpec(start: Start): OffsetSpec {

@@ -2,6 +2,8 @@
 
 import { type ClientDuplexStream, connectivityState, type ServiceError } from "@grpc/grpc-js";
 import { type Method, PAUSE_MIN_MS, type Retry } from "./brokers.js";
+import type { Lease } from "./connections.js";
+import { detached } from "./context.js";
 import { asMqError, MqError, statusError } from "./errors.js";
 
 /** How often consumers and workers repeat failed requests and check their deadlines. */
@@ -21,6 +23,7 @@ export class Stream<Request, Response> {
   readonly #listener: Listener<Response>;
   readonly #cancel = (): void => this.#call?.cancel();
   #call: ClientDuplexStream<Request, Response> | undefined;
+  #lease: Lease | undefined;
   #connectTimer: NodeJS.Timeout | undefined;
   #hasEnded = false;
 
@@ -34,7 +37,7 @@ export class Stream<Request, Response> {
   ) {
     this.#retry = retry;
     this.#listener = listener;
-    this.#open(method, first, header).catch((thrown) => this.#end(asMqError(thrown)));
+    detached(() => this.#open(method, first, header).catch((thrown) => this.#end(asMqError(thrown))));
   }
 
   async #open(method: Method<Request, Response>, first: Request, header: string | undefined): Promise<void> {
@@ -45,7 +48,8 @@ export class Stream<Request, Response> {
     if (this.#hasEnded) return;
     if (header !== undefined) metadata.set(header, "true");
 
-    const { address, channel } = retry.choose();
+    this.#lease = retry.choose();
+    const { address, channel } = this.#lease;
     const call = channel.makeBidiStreamRequest(method.path, method.requestSerialize, method.responseDeserialize, metadata);
     this.#call = call;
     retry.brokers.cancellers.add(this.#cancel);
@@ -64,10 +68,13 @@ export class Stream<Request, Response> {
     // The kernel accepts connections for a broker that hangs, and pings begin only after the handshake.
     const connection = channel.getChannel();
     this.#connectTimer = setTimeout(() => {
-      if (!retry.brokers.isClosed && connection.getConnectivityState(false) === connectivityState.CONNECTING) {
-        this.#end(new MqError("UNAVAILABLE", `${address}: the broker does not answer`, { transient: true, isSilence: true }));
-      }
+      if (!retry.brokers.isClosed && connection.getConnectivityState(false) === connectivityState.CONNECTING) this.dropAsSilent();
     }, CONNECT_TIMEOUT_MS);
+  }
+
+  /** False during the pause before the attempt, and while the token function runs. */
+  get hasBegun(): boolean {
+    return this.#call !== undefined;
   }
 
   /** May be used once a response has arrived. A failure also ends the stream. */
@@ -80,13 +87,26 @@ export class Stream<Request, Response> {
     this.#call?.end();
   }
 
+  /** Ends the stream, so that the next one goes to another broker, or at least over a new connection. */
+  dropAsSilent(): void {
+    const problem = `${this.#lease?.address}: the broker does not answer`;
+    this.#release(true);
+    this.#end(new MqError("UNAVAILABLE", problem, { transient: true, isSilence: true }));
+  }
+
   /** Cancels the call without telling the listener. */
   abandon(): void {
     this.#hasEnded = true;
     clearTimeout(this.#connectTimer);
     this.#retry.brokers.cancellers.delete(this.#cancel);
     this.#retry.pauseMs = Math.max(this.#retry.pauseMs, PAUSE_MIN_MS);
+    this.#release(false);
+  }
+
+  #release(hasBecomeSilent: boolean): void {
     this.#cancel();
+    this.#lease?.release(hasBecomeSilent);
+    this.#lease = undefined;
   }
 
   #end(error: MqError): void {

@@ -58,8 +58,9 @@ export class Broker {
     const log = await open(logPath, "w");
     const listeners = ["--grpc-listen", this.#address, "--peer-listen", ANY_PORT, "--admin-listen", ANY_PORT];
     const child = spawn(process.env.MQD || "mqd", ["--data-dir", join(this.directory, "data"), ...listeners], {
-      env: this.environment,
-      stdio: ["ignore", "pipe", log.fd],
+      // The kernel closes the pipe when this process ends, even after SIGKILL, and the broker then stops.
+      env: { ...this.environment, MQ_EXIT_WITH_STDIN: "1" },
+      stdio: ["pipe", "pipe", log.fd],
     });
     try {
       await once(child, "spawn");

@@ -1,6 +1,7 @@
 /** Chooses the partitions for the records of `send`. A record waits here until the topic is described, and then in a lane. */
 
 import { type Brokers, Retry } from "./brokers.js";
+import { detached } from "./context.js";
 import { MqError } from "./errors.js";
 import { AdminServiceService, type Topic as Description } from "./generated/mq/v1/admin_service.js";
 import { InitProducerRequest, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
@@ -67,7 +68,7 @@ export class Topic implements Router {
   }
 
   refreshIfDue(): void {
-    if (!this.#isDescribing && performance.now() >= this.refreshAt) void this.#refresh();
+    if (!this.#isDescribing && performance.now() >= this.refreshAt) void detached(() => this.#refresh());
   }
 
   async describe(retry: Retry): Promise<Description | MqError> {

@@ -87,13 +87,19 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         probes: &["npm --version"],
         additions: &[
             ("drivers/driver.ts", "driver.ts"),
+            ("drivers/obey.ts", "obey.ts"),
             ("drivers/package.test.cjs", "package.test.cjs"),
+            ("drivers/handlers.test.cjs", "handlers.test.cjs"),
             ("drivers/exit.test.cjs", "exit.test.cjs"),
         ],
-        install: Some("npm install --no-save ../../node/mq-client-0.1.16.tgz esbuild@0.28.2"),
+        install: Some(
+            "npm install --no-save ../../node/mq-client-0.1.16.tgz esbuild@0.28.2 \
+             @opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2",
+        ),
         driver: "node build/driver.js",
         checks: &[
             "node package.test.cjs",
+            "node handlers.test.cjs",
             "node exit.test.cjs",
             "npx esbuild package.test.cjs --bundle --minify --platform=node --outfile=../../../bundle.cjs",
             "node ../../../bundle.cjs",

@@ -4,6 +4,7 @@ import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, MqError, type ReceivedRecord, Reject, RetryAfter } from "mq-client";
+import { obeyScenario } from "./obey.js";
 
 const [command, topic, ...words] = process.argv.slice(2);
 const { TOKEN_FILE, CERT_DIR, HANG } = process.env;
@@ -31,6 +32,8 @@ async function handle(record: ReceivedRecord): Promise<string> {
 }
 
 const commands: Record<string, () => Promise<void>> = {
+  obey: () => obeyScenario(topic),
+
   async create() {
     for (const _ of [1, 2]) await client.createTopic(topic, { partitions: 3, configs: { "retention.ms": "3600000" } });
     await client.createQueue(topic, topic, { "attempts.max": "7" });

@@ -1,0 +1,142 @@
+// The driver's command `obey`. README.md says what each step does.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
+import { createRequire } from "node:module";
+import { connect } from "node:net";
+import { createInterface } from "node:readline";
+import { Client, type ErrorHandler, type Job, MqError, Postpone, type ReceivedRecord, RecordError } from "mq-client";
+import { Broker } from "mq-client/testing";
+
+// OpenTelemetry is installed after this file is compiled.
+const require = createRequire(import.meta.url);
+const ambient = new AsyncLocalStorage<boolean>();
+const stopping = new AbortController();
+let scenarioAddress: string;
+let client: Client;
+let otherClient: Client;
+
+export async function obeyScenario(address: string): Promise<never> {
+  scenarioAddress = address;
+  if (process.env.TRACE) new (require("@opentelemetry/sdk-trace-node").NodeTracerProvider)().register();
+  client = new Client({ hooks: process.env.TRACE ? require("mq-client/opentelemetry").tracing() : undefined });
+  otherClient = new Client();
+  await obey("main");
+  process.exit(0);
+}
+
+function greet(greeting: string) {
+  const [host, port] = scenarioAddress.split(":");
+  const socket = connect({ host, port: Number(port), noDelay: true });
+  const lines = createInterface(socket);
+  // A scenario that ends can reset the connection.
+  socket.on("error", () => lines.close());
+  socket.write(`${greeting}\n`);
+  return { socket, lines };
+}
+
+async function obey(greeting: string, job?: Job): Promise<void> {
+  const { socket, lines } = greet(greeting);
+  try {
+    for await (const line of lines) {
+      const [step, ...words] = line.split(" ");
+      if (step === "fail") throw new Error(words.join(" "));
+      if (step === "postpone") throw new Postpone(Number(words[0]));
+
+      const reply = await steps[step](words, job as Job).catch((error) => {
+        if (!(error instanceof MqError)) throw error;
+        return `failed ${error.reason}`;
+      });
+      socket.write(`${reply ?? "ok"}\n`);
+    }
+  } finally {
+    socket.end();
+  }
+}
+
+const askScenario: ErrorHandler = async ({ topic, value }, error, failureCount) => {
+  const { socket, lines } = greet(`failure ${topic} ${value} ${failureCount} ${error}`);
+  const [line] = await once(lines, "line");
+  socket.end();
+
+  const [action, argument] = line.split(" ");
+  if (action === "retry") return { action, delayMs: Number(argument) };
+  if (action === "dead") return { action: "deadLetter", topic: argument };
+  return { action };
+};
+
+function reportEnd(topic: string, run: Promise<void>): void {
+  run.then(
+    () => console.log(`ended ${topic}`),
+    (error) => {
+      const details = error instanceof RecordError ? `${error.partition} ${error.offset} ${error.message}` : error.reason;
+      console.log(`ended ${topic} ${details ?? error}`);
+    },
+  );
+}
+
+const subscription = (topic: string) => ({ group: topic, topics: topic, signal: stopping.signal });
+
+const steps: Record<string, (words: string[], job: Job) => Promise<unknown>> = {
+  async caller() {
+    const start = () => ambient.run(true, obey, "caller");
+    if (!process.env.TRACE) void start();
+    else require("@opentelemetry/api").trace.getTracer("driver").startActiveSpan("caller", { root: true }, start);
+  },
+
+  async send([topic, value, how]) {
+    const record = { value };
+    if (how === "wait") await client.send(topic, record);
+    if (how === "callback") await new Promise((resolve, reject) => client.send(topic, record).then(resolve, reject));
+    if (how === "forget") client.send(topic, record);
+    if (how === "success") client.send(topic, record).then(() => {});
+    if (how === "other") otherClient.send(topic, record);
+    if (how === "once") await client.sendOnce(value, topic, record);
+    if (how === "atomic") await client.sendAtomic([{ topic, record }]);
+  },
+
+  async bytes([topic]) {
+    const { buffer } = Uint8Array.of(9, 9, 9, 9, 1, 2, 3, 4, 9, 9, 9, 9);
+    const values = [
+      Buffer.from(buffer, 4, 4),
+      new Uint8Array(buffer, 4, 4),
+      new Uint8ClampedArray(buffer, 4, 4),
+      new Int16Array(buffer, 4, 2),
+      new Float32Array(buffer, 4, 1),
+      new DataView(buffer, 4, 4),
+      buffer.slice(4, 8) as unknown as Uint8Array,
+    ];
+    const outcomes = await Promise.allSettled(values.map((value) => client.send(topic, { value })));
+    return outcomes.filter(({ status }) => status === "fulfilled").length;
+  },
+
+  async work([topic, ...numbers]) {
+    const [concurrency, holdMs, stopTimeoutMs] = numbers.map((word) => Number(word) || undefined);
+    const handler = (job: Job) => obey(`job ${topic} ${job.value} ${job.attempt} ${job.fenceEpoch} ${job.fenceNumber}`, job);
+    reportEnd(topic, client.work({ ...subscription(topic), concurrency, holdMs, stopTimeoutMs }, handler));
+  },
+
+  async consume([topic, ask]) {
+    const handler = ({ value }: ReceivedRecord) => obey(`record ${topic} ${value}`);
+    const consumer = await client.consume(subscription(topic));
+    reportEnd(topic, consumer.run(handler, ask ? askScenario : undefined));
+  },
+
+  async process([topic, output]) {
+    const result = ({ value }: ReceivedRecord) => ({ topic: output, record: { value: Buffer.alloc(Number(String(value))) } });
+    const run = client.process(subscription(topic), (records) => records.map(result));
+    reportEnd(topic, run);
+  },
+
+  async signal(_, { signal }) {
+    if (!signal.aborted) await once(signal, "abort");
+    return signal.reason.kind;
+  },
+
+  ambient: async () => (ambient.getStore() ? "set" : "unset"),
+  flush: () => client.flush(),
+  close: () => client.close().finally(() => otherClient.close()),
+  trace: async () => require("@opentelemetry/api").trace.getActiveSpan()?.spanContext().traceId ?? "none",
+  broker: async () => (await Broker.start()).address,
+  stop: async () => stopping.abort(),
+  extend: ([holdMs], job) => job.extend(Number(holdMs)),
+};
