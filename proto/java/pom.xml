@@ -11,6 +11,7 @@
   </licenses>
 
   <properties>
+    <!-- Programs may use any version from 1.68, which Dependencies.java checks. -->
     <grpc.version>1.76.0</grpc.version>
     <!-- Code from this version also runs with protobuf-java 4. -->
     <protoc.version>3.25.8</protoc.version>
@@ -39,6 +40,13 @@
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-api</artifactId>
       <version>2.0.17</version>
+    </dependency>
+    <!-- Only for mq.client.tracing. -->
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-api</artifactId>
+      <version>1.62.0</version>
+      <optional>true</optional>
     </dependency>
   </dependencies>
 

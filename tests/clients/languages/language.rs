@@ -71,13 +71,21 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         name: "Java",
         shown: ("java.md", &["src/main/java/Worker.java"]),
         probes: &["javac --version", "mvn --version"],
-        additions: &[("drivers/Driver.java", "src/main/java/Driver.java")],
-        install: None,
-        driver: "java -Dfile.encoding=UTF-8 -cp 'target/classes:target/dependency/*' Driver",
+        // The driver is a project of its own, so that the examples run without OpenTelemetry.
+        additions: &[
+            ("drivers/pom.xml", "driver/pom.xml"),
+            ("drivers/Driver.java", "driver/src/main/java/Driver.java"),
+            ("drivers/Remote.java", "driver/src/main/java/Remote.java"),
+            ("drivers/Checks.java", "driver/src/main/java/Checks.java"),
+        ],
+        install: Some("mvn --quiet --file driver compile dependency:copy-dependencies"),
+        driver: "java -Dfile.encoding=UTF-8 -cp 'driver/target/classes:driver/target/dependency/*' Driver",
         checks: &[
-            "java -cp 'target/classes:target/dependency/*' Driver throwaway t",
+            "java -cp 'driver/target/classes:driver/target/dependency/*' Driver throwaway t",
+            "java -ea:mq... -cp 'driver/target/classes:driver/target/dependency/*' Checks",
+            "java -cp driver/target/classes:$(ls driver/target/*/*.jar | grep -v dependency/grpc-api | paste -sd:) Checks outdated",
             // The generated code has warnings, so Maven cannot fail on those of the library.
-            "javac -Xlint:all -Werror -cp 'target/dependency/*' -d target/lint $(find ../../java/src -name '*.java')",
+            "javac -Xlint:all -Werror -cp 'driver/target/dependency/*' -d target/lint $(find ../../java/src -name '*.java')",
             "mvn --quiet --file ../../../benches/jobs/java compile",
         ],
     },

@@ -7,6 +7,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.Semaphore;
 import mq.client.Job;
 import mq.client.Message;
 import mq.client.MqClient;
@@ -24,6 +25,11 @@ class Driver {
   static List<String> words;
 
   public static void main(String[] args) throws Exception {
+    if (args[0].equals("obey")) {
+      Remote.run(args[1]);
+      return;
+    }
+
     topic = args[1];
     words = List.of(args).subList(2, args.length);
     var builder = MqClient.builder();
@@ -160,7 +166,7 @@ class Driver {
   static String handle(Message message) throws InterruptedException {
     if (System.getenv("HANG") != null) {
       say("hanging");
-      Thread.sleep(Long.MAX_VALUE);
+      new Semaphore(0).acquireUninterruptibly();
     }
     String value = String.valueOf(message.text());
     Thread.sleep(value.equals("slow") ? 13_000 : Long.parseLong(words.get(0)));
@@ -201,18 +207,20 @@ class Driver {
         throw new AssertionError(
             "the offset is " + offset + ", and there are " + topicCount + " topics");
       }
-      sendFromProgramThatNeverCloses(broker.address());
+      runProgram(broker.address(), "Driver", "unclosed", topic);
       if (own.send(topic, Message.of("last")).join().offset() != 3) {
         throw new AssertionError("a program has ended without sending its message");
       }
     }
   }
 
-  static void sendFromProgramThatNeverCloses(String address) throws Exception {
+  /** Runs a class in another JVM, and returns its exit status. */
+  static int runProgram(String address, String... arguments) throws Exception {
     String java = ProcessHandle.current().info().command().orElseThrow();
     String classPath = System.getProperty("java.class.path");
-    var program = new ProcessBuilder(java, "-cp", classPath, "Driver", "unclosed", topic);
+    var program = new ProcessBuilder(java, "-cp", classPath);
+    program.command().addAll(List.of(arguments));
     program.environment().put("MQ_BROKERS", address);
-    program.inheritIO().start().waitFor();
+    return program.inheritIO().start().waitFor();
   }
 }

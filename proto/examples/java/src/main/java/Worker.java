@@ -1,3 +1,4 @@
+import java.time.Duration;
 import mq.client.Job;
 import mq.client.MqClient;
 
@@ -6,7 +7,8 @@ class Worker {
   public static void main(String[] args) {
     var client = MqClient.builder().build();
     Runtime.getRuntime().addShutdownHook(new Thread(client::close));
-    client.worker("workers", "hello").concurrency(8).start(Worker::print).await();
+    var worker = client.worker("workers", "hello").concurrency(8);
+    worker.stopTimeout(Duration.ofSeconds(20)).start(Worker::print).await();
   }
 
   static void print(Job job) {

@@ -7,6 +7,7 @@ import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 import mq.v1.Ack;
@@ -21,7 +22,6 @@ import mq.v1.WorkRequest;
  */
 final class Acks {
   static final Ack ACCEPT = Ack.newBuilder().setAction(AckAction.ACK_ACTION_ACCEPT).build();
-  static final Ack RELEASE = Ack.newBuilder().setAction(AckAction.ACK_ACTION_RELEASE).build();
   static final Ack RETURN = Ack.newBuilder().setAction(AckAction.ACK_ACTION_RETURN).build();
 
   /** The broker's limit for one request. */
@@ -37,12 +37,53 @@ final class Acks {
 
   private long lastId;
 
-  private record Entry(ByteString token, Ack decision) {}
+  /** Only a renewal has a future. Once that is complete, the renewal is not sent again. */
+  private record Entry(ByteString token, Ack decision, CompletableFuture<Void> renewed) {
+    boolean isRenewal() {
+      return renewed != null;
+    }
+  }
 
   private record Request(long id, List<Entry> entries) {}
 
+  /** Returns the decision for a job whose handler has thrown, or whose send has failed. */
+  static Ack decisionFor(Throwable error) {
+    if (error instanceof PostponeException postponement) {
+      return postpone(postponement.delayMs);
+    }
+
+    var decision = Ack.newBuilder().setReason(DeadLetters.reason(error));
+    if (error instanceof RetryAfterException retry) {
+      decision.setDelayMs(retry.delayMs);
+    }
+    boolean isRejected = error instanceof RejectException;
+    return decision
+        .setAction(isRejected ? AckAction.ACK_ACTION_REJECT : AckAction.ACK_ACTION_RELEASE)
+        .build();
+  }
+
+  static Ack postpone(long delayMs) {
+    return Ack.newBuilder().setAction(AckAction.ACK_ACTION_POSTPONE).setPostponeMs(delayMs).build();
+  }
+
   void add(ByteString token, Ack decision) {
-    unsent.add(new Entry(token, decision));
+    unsent.add(new Entry(token, decision, null));
+  }
+
+  /** Returns a future that completes with the broker's answer. */
+  CompletableFuture<Void> renew(ByteString token, int holdMs) {
+    Ack decision =
+        Ack.newBuilder().setAction(AckAction.ACK_ACTION_RENEW).setDelayMs(holdMs).build();
+    var renewed = new CompletableFuture<Void>();
+    unsent.add(new Entry(token, decision, renewed));
+    return renewed;
+  }
+
+  /** Fails a job's unanswered renewals, which could otherwise lock it again after its outcome. */
+  void failRenewals(ByteString token) {
+    all()
+        .filter(it -> it.isRenewal() && it.token.equals(token))
+        .forEach(it -> it.renewed.completeExceptionally(MqException.lockLost()));
   }
 
   boolean isInFlight() {
@@ -54,6 +95,7 @@ final class Acks {
   }
 
   void send(Consumer<WorkRequest> stream) {
+    unsent.removeIf(it -> it.isRenewal() && it.renewed.isDone());
     for (int first = 0; first < unsent.size(); first += TOKENS_MAX) {
       List<Entry> entries =
           List.copyOf(unsent.subList(first, Math.min(first + TOKENS_MAX, unsent.size())));
@@ -86,12 +128,22 @@ final class Acks {
         MqException error = errors.isEmpty() ? null : errors.get(entry.token);
         if (error != null && error.isTransient()) {
           refused.add(entry);
-        } else if (error != null && entry.decision != RETURN) {
+        } else if (entry.isRenewal() && error == null) {
+          entry.renewed.complete(null);
+        } else if (entry.isRenewal()) {
+          entry.renewed.completeExceptionally(error);
+        } else if (error != null && !isHarmless(entry.decision, error)) {
           lost = error;
         }
       }
     }
     return lost;
+  }
+
+  /** A job that was to be delivered again does not need its lock any more. */
+  private static boolean isHarmless(Ack decision, MqException error) {
+    boolean isFinal = decision == ACCEPT || decision.getAction() == AckAction.ACK_ACTION_REJECT;
+    return decision == RETURN || (!isFinal && error.is("LOCK_LOST"));
   }
 
   void retryRefused() {
@@ -108,7 +160,7 @@ final class Acks {
 
   /** Lists the jobs that must stay locked until their acknowledgements arrive. */
   List<ByteString> heldTokens() {
-    return all().filter(it -> it.decision != RETURN).map(Entry::token).toList();
+    return all().filter(it -> it.decision != RETURN && !it.isRenewal()).map(Entry::token).toList();
   }
 
   private Stream<Entry> all() {

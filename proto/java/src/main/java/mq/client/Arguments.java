@@ -1,10 +1,12 @@
 package mq.client;
 
 import java.time.Duration;
+import java.util.concurrent.TimeUnit;
 
 /** Refuses a wrong argument where it is passed, instead of taking it for something else. */
 final class Arguments {
-  private static final Duration LONGEST = Duration.ofMillis(Integer.MAX_VALUE);
+  static final Duration SHORTEST = Duration.ofMillis(1);
+  static final Duration LONGEST = Duration.ofMillis(Integer.MAX_VALUE);
 
   private Arguments() {}
 
@@ -14,6 +16,10 @@ final class Arguments {
           name + " is " + value + "; expected " + least + " or more");
     }
     return value;
+  }
+
+  static long unlimitedMilliseconds(String name, Duration duration) {
+    return atLeast(name + " in ms", TimeUnit.MILLISECONDS.convert(duration), 0);
   }
 
   /** Rounds up, because a broker takes 0 for its default. */

@@ -2,6 +2,7 @@ package mq.client;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.UUID;
 import mq.v1.GroupOffsets;
 import mq.v1.ProduceAtomicRequest;
@@ -13,13 +14,17 @@ import mq.v1.TopicRecords;
  * nothing.
  */
 public final class AtomicCall {
-  private final Brokers brokers;
+  private final MqClient client;
+  private final List<Write> writes = new ArrayList<>();
   private final ProduceAtomicRequest.Builder request =
       ProduceAtomicRequest.newBuilder().setIdempotencyKey(UUID.randomUUID().toString());
   private TopicRecords.Builder run;
 
-  AtomicCall(Brokers brokers) {
-    this.brokers = brokers;
+  /** The number of writes in the request. A repeat must not differ by the headers of a hook. */
+  private int addedCount;
+
+  AtomicCall(MqClient client) {
+    this.client = client;
   }
 
   /**
@@ -33,10 +38,7 @@ public final class AtomicCall {
 
   /** Adds a message. */
   public AtomicCall write(String topic, Message message) {
-    if (run == null || !run.getTopic().equals(topic)) {
-      run = request.addWritesBuilder().setTopic(topic);
-    }
-    run.addRecords(message.record).addPartitions(message.chosenPartition);
+    writes.add(new Write(Objects.requireNonNull(topic), Objects.requireNonNull(message)));
     return this;
   }
 
@@ -64,15 +66,25 @@ public final class AtomicCall {
    * nothing twice.
    */
   public Stored send() {
-    var response = brokers.call(ProducerServiceGrpc.getProduceAtomicMethod(), request.build());
-    List<Position> positions = new ArrayList<>();
-    for (var write : request.getWritesOrBuilderList()) {
-      for (int remaining = write.getRecordsCount(); remaining > 0; remaining--) {
-        int index = positions.size();
-        positions.add(
-            new Position(
-                write.getTopic(), response.getPartitions(index), response.getOffsets(index)));
+    return Outgoing.around(client.sendHook, writes, this::call);
+  }
+
+  private Stored call(List<Write> shown) {
+    for (Write write : shown.subList(addedCount, shown.size())) {
+      if (run == null || !run.getTopic().equals(write.topic())) {
+        run = request.addWritesBuilder().setTopic(write.topic());
       }
+      run.addRecords(write.message().record).addPartitions(write.message().chosenPartition);
+    }
+    addedCount = shown.size();
+
+    var response =
+        client.brokers.call(ProducerServiceGrpc.getProduceAtomicMethod(), request.build());
+    List<Position> positions = new ArrayList<>();
+    for (Write write : shown) {
+      int index = positions.size();
+      positions.add(
+          new Position(write.topic(), response.getPartitions(index), response.getOffsets(index)));
     }
     return new Stored(List.copyOf(positions), response.getIsRepeat());
   }

@@ -1,8 +1,11 @@
 package mq.client;
 
+import io.grpc.CallOptions;
+import io.grpc.Channel;
 import io.grpc.ChannelCredentials;
-import io.grpc.Grpc;
-import io.grpc.ManagedChannel;
+import io.grpc.ClientCall;
+import io.grpc.ClientStreamTracer;
+import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import java.util.List;
@@ -40,32 +43,19 @@ final class Brokers {
   private final Callable<String> authorization;
   private volatile boolean isClosed;
 
-  record Broker(String address, ManagedChannel channel) {}
-
   Brokers(Settings settings) {
     timeoutMs = settings.timeoutMs;
     authorization = settings.authorization();
     ChannelCredentials security = settings.security();
-    all =
-        settings.addresses().stream()
-            .map(address -> new Broker(address, connect(address, security)))
-            .toList();
+    all = settings.addresses().stream().map(address -> new Broker(address, security)).toList();
     timer.setRemoveOnCancelPolicy(true);
     endIdleThreads(timer);
   }
 
-  private static ManagedChannel connect(String address, ChannelCredentials security) {
-    return Grpc.newChannelBuilder(HostResolver.target(address), security)
-        .directExecutor()
-        .maxInboundMessageSize(Integer.MAX_VALUE)
-        .keepAliveTime(10, TimeUnit.SECONDS)
-        .keepAliveTimeout(5, TimeUnit.SECONDS)
-        .build();
-  }
-
+  /** A pool's thread serves all callers, so it inherits no thread-local values from the first. */
   static ThreadFactory daemons(String name) {
     return task -> {
-      var thread = new Thread(task, name);
+      var thread = new Thread(null, task, name, 0, false);
       thread.setDaemon(true);
       return thread;
     };
@@ -74,6 +64,29 @@ final class Brokers {
   static void endIdleThreads(ThreadPoolExecutor pool) {
     pool.setKeepAliveTime(IDLE_THREAD_SECONDS, TimeUnit.SECONDS);
     pool.allowCoreThreadTimeOut(true);
+  }
+
+  /** Creates a call that the deadline or cancellation of the thread's gRPC context cannot end. */
+  static <Q, R> ClientCall<Q, R> newCall(
+      Channel channel, MethodDescriptor<Q, R> method, CallOptions options) {
+    Context previous = Context.ROOT.attach();
+    try {
+      return channel.newCall(method, options);
+    } finally {
+      Context.ROOT.detach(previous);
+    }
+  }
+
+  /** Returns options that attach a tracer to each attempt of a call. */
+  static CallOptions tracedBy(ClientStreamTracer tracer) {
+    return CallOptions.DEFAULT.withStreamTracerFactory(
+        new ClientStreamTracer.Factory() {
+          @Override
+          public ClientStreamTracer newClientStreamTracer(
+              ClientStreamTracer.StreamInfo info, Metadata headers) {
+            return tracer;
+          }
+        });
   }
 
   /** Returns monotonic milliseconds. */
@@ -108,7 +121,7 @@ final class Brokers {
     var headers = new Metadata();
     try {
       if (authorization != null) {
-        headers.put(AUTHORIZATION, authorization.call());
+        headers.put(AUTHORIZATION, Context.ROOT.call(authorization));
       }
     } catch (InterruptedException error) {
       throw MqException.interrupted();
@@ -130,6 +143,6 @@ final class Brokers {
 
   void close() {
     isClosed = true;
-    all.forEach(broker -> broker.channel.shutdownNow());
+    all.forEach(Broker::close);
   }
 }

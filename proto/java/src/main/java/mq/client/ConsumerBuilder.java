@@ -2,6 +2,7 @@ package mq.client;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
 import mq.v1.FetchOffsetsRequest;
 import mq.v1.GroupServiceGrpc;
 import mq.v1.ReceiveStart;
@@ -10,10 +11,11 @@ import mq.v1.ReceiveStart;
 public final class ConsumerBuilder {
   private final MqClient client;
   private final ReceiveStart.Builder start;
+  private ErrorHandler errorHandler;
 
   /**
    * Processes one message. An exception ends the subscription, and the group gets the message
-   * again.
+   * again, unless an error handler chooses otherwise.
    */
   @FunctionalInterface
   public interface Handler {
@@ -30,6 +32,16 @@ public final class ConsumerBuilder {
      */
     List<Write> handle(List<Message> messages) throws Exception;
   }
+
+  /** Chooses what becomes of a message whose handler has thrown an exception. */
+  @FunctionalInterface
+  public interface ErrorHandler {
+    /** The count includes this failure, and begins again when the partition is reassigned. */
+    Recovery recover(Message message, Throwable error, int failuresCount) throws Exception;
+  }
+
+  /** The program's part of a consumer. */
+  record Handlers(MqClient client, String group, Handler handler, ErrorHandler errorHandler) {}
 
   ConsumerBuilder(MqClient client, String group, List<String> topics) {
     this.client = client;
@@ -65,6 +77,14 @@ public final class ConsumerBuilder {
   }
 
   /**
+   * Sets the error handler for {@link #start}. The default always chooses {@link Recovery#STOP}.
+   */
+  public ConsumerBuilder onError(ErrorHandler handler) {
+    errorHandler = Objects.requireNonNull(handler);
+    return this;
+  }
+
+  /**
    * Joins the group, and calls the handler on one thread for the messages of this member's
    * partitions: in order, and each at least once.
    *
@@ -72,7 +92,10 @@ public final class ConsumerBuilder {
    * Start#LATEST} misses no message that is sent afterwards.
    */
   public Subscription start(Handler handler) {
-    var member = new Member(client.brokers, client.ledger, start.clone(), handler);
+    ErrorHandler onError =
+        errorHandler != null ? errorHandler : (message, error, count) -> Recovery.STOP;
+    var member =
+        new Member(start.clone(), new Handlers(client, start.getGroup(), handler, onError));
     return client.subscribe(
         member,
         () -> {
@@ -83,12 +106,16 @@ public final class ConsumerBuilder {
 
   /**
    * Joins the group, and stores the handler's results together with the commit of their input, so
-   * each message has its effect exactly once.
+   * each message has its effect exactly once. If the results are too large for one call, the
+   * handler is called again with half of the messages.
    */
   public Subscription process(BatchHandler handler) {
-    var processor =
-        new Processor(
-            client.brokers, client.ledger, start.clone().setAtomic(true).build(), handler);
+    if (errorHandler != null) {
+      throw new IllegalStateException(
+          "process takes no error handler; catch the exception, and return a dead letter as a"
+              + " result");
+    }
+    var processor = new Processor(client, start.clone().setAtomic(true).build(), handler);
     return client.subscribe(processor, this::awaitOffsets);
   }
 

@@ -158,7 +158,7 @@ final class Lane {
         inDoubt = batch;
       }
       boolean isRepeatable = error.isTransient() || error.isStaleProducer();
-      boolean isDivisible = batch.size() > 1 && error.is("BATCH_TOO_LARGE", "INVALID_REQUEST");
+      boolean isDivisible = batch.size() > 1 && error.mayConcernSize();
 
       if (inDoubt != null && error.isTransient()) {
         producer.expire(topic.name, batch, error.withOutcome(true));

@@ -37,7 +37,7 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
   private static final long COMMIT_INTERVAL_MS = 1_000;
 
   private final ReceiveStart.Builder start;
-  private final ConsumerBuilder.Handler handler;
+  private final ConsumerBuilder.Handlers handlers;
   private final Map<Key, Partition> partitions = new HashMap<>();
   private final Set<Partition> uncommitted = new HashSet<>();
   private final Set<Partition> revoked = new HashSet<>();
@@ -68,10 +68,25 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
     long committed;
     long finished;
 
+    /** The last record whose handler has failed, and how often. */
+    long failedOffset;
+
+    int failuresCount;
+
+    /** No record is handled before this time. */
+    long retryAt = Long.MIN_VALUE;
+
     Partition(TopicPartition name, long offset) {
       this.name = name;
       committed = offset;
       finished = offset;
+    }
+
+    /** Returns the number of the record's failures, with this one. */
+    int countFailure(long offset) {
+      failuresCount = offset == failedOffset ? failuresCount + 1 : 1;
+      failedOffset = offset;
+      return failuresCount;
     }
   }
 
@@ -79,11 +94,10 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
   private record Batch(
       long streamNumber, Partition partition, List<Record> records, long nextOffset) {}
 
-  Member(
-      Brokers brokers, Ledger ledger, ReceiveStart.Builder start, ConsumerBuilder.Handler handler) {
-    super(brokers, ledger, GroupServiceGrpc.getReceiveMethod());
+  Member(ReceiveStart.Builder start, ConsumerBuilder.Handlers handlers) {
+    super(handlers.client().brokers, GroupServiceGrpc.getReceiveMethod());
     this.start = start.setManual(true).setMemberId(UUID.randomUUID().toString());
-    this.handler = handler;
+    this.handlers = handlers;
   }
 
   @Override
@@ -91,6 +105,7 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
     super.start();
     startHandlerThread(
         "mq-consumer",
+        Lifetime.KEEPS_PROGRAM_ALIVE,
         () -> {
           for (Batch batch = take(); batch != null; batch = take()) {
             handle(batch);
@@ -101,7 +116,7 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
   /** Returns null once the member is stopping. */
   private synchronized Batch take() {
     while (inHand == null) {
-      awaitState(() -> isStopping || (isOpen && !inbox.isEmpty()));
+      awaitState(() -> isStopping || hasDueBatch());
       if (isStopping) {
         return null;
       }
@@ -122,28 +137,41 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
     return inHand;
   }
 
-  private void handle(Batch batch) {
-    Ledger.Mark before = ledger.mark();
-    long endsAt = Brokers.now() + COMMIT_INTERVAL_MS;
-    int count = 0;
-    try {
-      while (count < batch.records.size() && !isInterrupted && Brokers.now() < endsAt) {
-        handler.handle(Message.received(batch.partition.name, batch.records.get(count)));
-        count++;
-      }
-    } catch (Throwable error) {
-      stop(MqException.handlerFailed(error));
+  /** The delay of a retry holds nothing in hand, so it keeps no revocation or shutdown waiting. */
+  private boolean hasDueBatch() {
+    if (!isOpen || inbox.isEmpty()) {
+      return false;
     }
-
-    MqException lost = ledger.afterSends(before).join();
-    if (lost != null) {
-      stop(lost);
-    }
-    handled(batch, lost == null ? count : 0);
+    Partition partition = inbox.getFirst().partition;
+    return Brokers.now() >= partition.retryAt || !owns(partition);
   }
 
-  private synchronized void handled(Batch batch, int count) {
+  private void handle(Batch batch) {
+    var run = new BatchRun(handlers);
+    long endsAt = Brokers.now() + COMMIT_INTERVAL_MS;
+    for (Record record : batch.records) {
+      if (isInterrupted || Brokers.now() >= endsAt) {
+        break;
+      }
+      Message message = Message.received(batch.partition.name, record);
+      if (!run.handle(message, () -> batch.partition.countFailure(record.getOffset()))) {
+        break;
+      }
+    }
+
+    run.awaitSends();
+    handled(batch, run);
+  }
+
+  private synchronized void handled(Batch batch, BatchRun run) {
     inHand = null;
+    if (run.failure != null) {
+      beginStopping(run.failure);
+    } else if (run.retry != null) {
+      batch.partition.retryAt = Brokers.now() + run.retry.delayMs;
+    }
+
+    int count = run.finishedCount;
     if (count > 0 && owns(batch.partition)) {
       batch.partition.finished =
           count == batch.records.size()
@@ -264,6 +292,9 @@ final class Member extends Session<ReceiveRequest, ReceiveResponse> {
 
   @Override
   void tick() {
+    if (inHand == null && hasDueBatch()) {
+      notifyAll();
+    }
     if (hasCommitFailed) {
       hasCommitFailed = false;
       committing.clear();

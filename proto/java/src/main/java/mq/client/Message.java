@@ -76,6 +76,17 @@ public final class Message {
         .toList();
   }
 
+  /** Returns the value of the last header with this key, decoded from UTF-8, or null. */
+  public String header(String key) {
+    for (int index = record.getHeadersCount() - 1; index >= 0; index--) {
+      var header = record.getHeaders(index);
+      if (header.getKey().equals(key)) {
+        return header.hasValue() ? header.getValue().toStringUtf8() : null;
+      }
+    }
+    return null;
+  }
+
   /** Returns the timestamp, or null if the broker has yet to set it. */
   public Instant timestamp() {
     Timestamp time = record.getTimestamp();
@@ -94,6 +105,11 @@ public final class Message {
     return origin == null
         ? "a message of " + record.getValue().size() + " bytes"
         : "the message at " + position();
+  }
+
+  /** True if both received messages are deliveries of one record. */
+  boolean isSameRecord(Message other) {
+    return record.getOffset() == other.record.getOffset() && origin.equals(other.origin);
   }
 
   static Timestamp timestampOf(Instant time) {
@@ -195,10 +211,14 @@ public final class Message {
       return new Message(record.build(), partition, null);
     }
 
-    private Builder replaceHeader(String key, long number) {
+    Builder removeHeader(String key) {
       var others = record.getHeadersList().stream().filter(it -> !it.getKey().equals(key)).toList();
       record.clearHeaders().addAllHeaders(others);
-      return header(key, Long.toString(number));
+      return this;
+    }
+
+    private Builder replaceHeader(String key, long number) {
+      return removeHeader(key).header(key, Long.toString(number));
     }
 
     private static byte[] utf8(String text) {

@@ -28,7 +28,9 @@ import mq.v1.QueueServiceGrpc;
  */
 public final class MqClient implements AutoCloseable {
   final Brokers brokers;
-  final Ledger ledger = new Ledger();
+  final SendHook sendHook;
+  final HandlerHook handlerHook;
+  private final Ledger ledger = new Ledger();
   private final Producer producer;
   private final Set<Session<?, ?>> sessions = ConcurrentHashMap.newKeySet();
 
@@ -37,6 +39,8 @@ public final class MqClient implements AutoCloseable {
 
   private MqClient(Settings settings) {
     brokers = new Brokers(settings);
+    sendHook = settings.sendHook;
+    handlerHook = settings.handlerHook;
     producer = new Producer(brokers, ledger, settings);
     unlessExiting(() -> Runtime.getRuntime().addShutdownHook(exitHook));
   }
@@ -44,8 +48,11 @@ public final class MqClient implements AutoCloseable {
   /**
    * Returns a builder whose defaults are those of mqctl: MQ_BROKERS, MQ_CA, MQ_TOKEN, MQ_USER and
    * MQ_PASSWORD.
+   *
+   * @throws IllegalStateException if grpc-java is older than 1.68, or protobuf-java older than 3.25
    */
   public static Builder builder() {
+    Dependencies.check();
     return new Builder();
   }
 
@@ -56,17 +63,27 @@ public final class MqClient implements AutoCloseable {
    * <p>Concurrent sends share requests, without waiting for others to join. Retries store no
    * duplicates, and the messages of a key or of a chosen partition keep their order. A callback of
    * the future should not block, because it holds up those of its batch.
+   *
+   * <p>A program handles a failure by waiting for the future, or with a callback that receives
+   * errors. An unhandled failure fails the job or commit of the handler on whose thread the message
+   * was sent. Outside handlers, it is thrown by that thread's {@link #flush}, or else by {@link
+   * #close}.
    */
   public CompletableFuture<Position> send(String topic, Message message) {
     return producer.send(topic, message);
   }
 
   /**
-   * Waits for all messages that were sent before. Throws the first failure since the last flush
-   * whose future was not used.
+   * Waits for all messages that were sent before, and throws the first unhandled failure among
+   * those of the calling thread. In a handler, this covers only that handler's messages.
    */
   public void flush() {
-    ledger.flush();
+    HandlerSends own = HandlerThread.sendsOfCaller();
+    if (own != null) {
+      own.flush();
+    } else {
+      ledger.flush();
+    }
   }
 
   /**
@@ -75,6 +92,12 @@ public final class MqClient implements AutoCloseable {
    * so {@link #send} is several times faster.
    */
   public Stored sendOnce(String idempotencyKey, String topic, Message message) {
+    var writes = List.of(new Write(topic, message));
+    return Outgoing.around(
+        sendHook, writes, shown -> produceOnce(idempotencyKey, topic, shown.get(0).message()));
+  }
+
+  private Stored produceOnce(String idempotencyKey, String topic, Message message) {
     var request = ProduceOnceRequest.newBuilder().setIdempotencyKey(idempotencyKey).setTopic(topic);
     request.addRecords(message.record).addPartitions(message.chosenPartition);
     var response = brokers.call(ProducerServiceGrpc.getProduceOnceMethod(), request.build());
@@ -85,7 +108,7 @@ public final class MqClient implements AutoCloseable {
 
   /** Begins a call that takes effect completely or not at all. */
   public AtomicCall atomic() {
-    return new AtomicCall(brokers);
+    return new AtomicCall(this);
   }
 
   /** Begins to describe a member of a consumer group. */
@@ -155,15 +178,15 @@ public final class MqClient implements AutoCloseable {
    * one for each call.
    */
   public Channel channel() {
-    Channel present = new Retry(brokers, Long.MAX_VALUE).choose().channel();
+    Channel present = new Retry(brokers, Long.MAX_VALUE).choose().calls();
     return ClientInterceptors.intercept(
         present, MetadataUtils.newAttachHeadersInterceptor(brokers.headers()));
   }
 
   /**
    * Stops all subscriptions gracefully, waits for unconfirmed messages for up to the timeout, and
-   * closes the connections. It throws as {@link #flush} does. It suits a shutdown hook, but a
-   * handler must not call it.
+   * closes the connections. It throws the first failure of a send that nobody has been told about.
+   * It suits a shutdown hook, but a handler must not call it.
    */
   @Override
   public void close() {
@@ -178,7 +201,7 @@ public final class MqClient implements AutoCloseable {
     producer.close();
     var giveUp = brokers.timer.schedule(brokers::close, brokers.timeoutMs, TimeUnit.MILLISECONDS);
     try {
-      flush();
+      ledger.close();
     } finally {
       giveUp.cancel(false);
       brokers.close();
@@ -217,8 +240,6 @@ public final class MqClient implements AutoCloseable {
 
   /** Configures a client. Files have the PEM format. */
   public static final class Builder {
-    private static final Duration SHORTEST = Duration.ofMillis(1);
-
     /** Brokers remember an idempotency key for at least twice as long. */
     private static final Duration TIMEOUT_MAX = Duration.ofMinutes(1);
 
@@ -284,7 +305,8 @@ public final class MqClient implements AutoCloseable {
      * a minute.
      */
     public Builder timeout(Duration timeout) {
-      settings.timeoutMs = Arguments.milliseconds("the timeout", timeout, SHORTEST, TIMEOUT_MAX);
+      settings.timeoutMs =
+          Arguments.milliseconds("the timeout", timeout, Arguments.SHORTEST, TIMEOUT_MAX);
       return this;
     }
 
@@ -294,13 +316,39 @@ public final class MqClient implements AutoCloseable {
      */
     public Builder deliveryTimeout(Duration timeout) {
       settings.deliveryTimeoutMs =
-          Arguments.milliseconds("the delivery timeout", timeout, SHORTEST, DELIVERY_TIMEOUT_MAX);
+          Arguments.milliseconds(
+              "the delivery timeout", timeout, Arguments.SHORTEST, DELIVERY_TIMEOUT_MAX);
       return this;
     }
 
     /** Limits the memory of unconfirmed messages. The default is 32 MiB. */
     public Builder bufferBytes(int size) {
       settings.bufferBytes = (int) Arguments.atLeast("bufferBytes", size, 1);
+      return this;
+    }
+
+    /** Adds a hook around sends. Hooks run in the order in which they were added. */
+    public Builder sendHook(SendHook hook) {
+      Objects.requireNonNull(hook);
+      SendHook earlier = settings.sendHook;
+      settings.sendHook =
+          earlier == null
+              ? hook
+              : outgoing -> {
+                earlier.beforeSend(outgoing);
+                hook.beforeSend(outgoing);
+              };
+      return this;
+    }
+
+    /** Adds a hook around handlers. The hook that was added first is the outermost. */
+    public Builder handlerHook(HandlerHook hook) {
+      Objects.requireNonNull(hook);
+      HandlerHook outer = settings.handlerHook;
+      settings.handlerHook =
+          outer == null
+              ? hook
+              : (incoming, handler) -> outer.around(incoming, () -> hook.around(incoming, handler));
       return this;
     }
 

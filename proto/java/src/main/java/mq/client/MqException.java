@@ -2,6 +2,7 @@ package mq.client;
 
 import io.grpc.Metadata;
 import io.grpc.Status;
+import java.util.Arrays;
 import java.util.Set;
 import mq.v1.ItemError;
 
@@ -22,6 +23,7 @@ public final class MqException extends RuntimeException {
   private final Kind kind;
   private final boolean isOutcomeUnknown;
   private final long retryAfterMs;
+  private transient Position position;
 
   enum Kind {
     PERMANENT,
@@ -76,12 +78,22 @@ public final class MqException extends RuntimeException {
     return isOutcomeUnknown;
   }
 
+  /** Returns the position of the message at which a consumer has ended, or null. */
+  public Position position() {
+    return position;
+  }
+
   boolean is(String... reasons) {
     return Set.of(reasons).contains(reason);
   }
 
   boolean isSilence() {
     return kind == Kind.SILENCE;
+  }
+
+  /** True if a request with fewer records may succeed. */
+  boolean mayConcernSize() {
+    return is("BATCH_TOO_LARGE", "INVALID_REQUEST");
   }
 
   boolean isLostMembership() {
@@ -98,7 +110,31 @@ public final class MqException extends RuntimeException {
 
   /** Returns a copy that speaks for all attempts. A refusal says nothing about those before it. */
   MqException withOutcome(boolean isUnknown) {
-    return new MqException(reason, problem, kind, isUnknown, retryAfterMs, getCause());
+    return copy(problem, isUnknown, position);
+  }
+
+  /** Returns a copy that names a consumer's message, and what has happened to it. */
+  MqException at(Position where, String event) {
+    String place =
+        "topic "
+            + where.topic()
+            + ", partition "
+            + where.partition()
+            + ", offset "
+            + where.offset();
+    return copy(event + " at " + place + ": " + problem, isOutcomeUnknown, where);
+  }
+
+  /** Returns a copy with the calling thread's stack. */
+  MqException copy() {
+    return withOutcome(isOutcomeUnknown);
+  }
+
+  private MqException copy(String text, boolean isUnknown, Position where) {
+    var copy = new MqException(reason, text, kind, isUnknown, retryAfterMs, getCause());
+    copy.position = where;
+    Arrays.stream(getSuppressed()).forEach(copy::addSuppressed);
+    return copy;
   }
 
   static MqException closed() {
@@ -115,9 +151,13 @@ public final class MqException extends RuntimeException {
     return new MqException("UNAVAILABLE", problem, Kind.TRANSIENT).withOutcome(true);
   }
 
-  static MqException handlerFailed(Throwable cause) {
-    return new MqException(
-        "HANDLER_FAILED", "the handler failed: " + cause, Kind.PERMANENT, false, 0, cause);
+  static MqException lockLost() {
+    return new MqException("LOCK_LOST", "the worker no longer holds the job", Kind.PERMANENT);
+  }
+
+  static MqException handlerFailed(Position position, Throwable cause) {
+    return new MqException("HANDLER_FAILED", cause.toString(), Kind.PERMANENT, false, 0, cause)
+        .at(position, "the handler failed");
   }
 
   static MqException of(ItemError item) {

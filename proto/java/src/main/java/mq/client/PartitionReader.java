@@ -86,7 +86,7 @@ public final class PartitionReader {
         .setTopicPartition(partition)
         .getStartBuilder()
         .setOffset(nextOffset);
-    var response = retry.attempt(ConsumerServiceGrpc.getFetchMethod(), request.build());
+    var response = retry.longPoll(ConsumerServiceGrpc.getFetchMethod(), request.build());
     if (response.getPartitionsCount() == 0) {
       return List.of();
     }

@@ -30,6 +30,7 @@ final class Producer {
   final Map<String, Topic> topics = new HashMap<>();
 
   private final Ledger ledger;
+  private final SendHook hook;
   private final int bufferBytes;
   private final Semaphore room;
   private final ThreadPoolExecutor requests =
@@ -46,7 +47,7 @@ final class Producer {
     final Message message;
     final int sizeBytes;
     long deadline;
-    Ledger.Send send;
+    Send send;
     boolean isSettled;
 
     Queued(Message message) {
@@ -62,6 +63,7 @@ final class Producer {
   Producer(Brokers brokers, Ledger ledger, Settings settings) {
     this.brokers = brokers;
     this.ledger = ledger;
+    hook = settings.sendHook;
     deliveryTimeoutMs = settings.deliveryTimeoutMs;
     bufferBytes = settings.bufferBytes;
     room = new Semaphore(bufferBytes, true);
@@ -71,9 +73,27 @@ final class Producer {
 
   CompletableFuture<Position> send(String topic, Message message) {
     Objects.requireNonNull(topic, "topic");
-    var entry = new Queued(message);
+    Objects.requireNonNull(message, "message");
+    if (hook == null) {
+      return enqueue(topic, new Queued(message), null);
+    }
+
+    var outgoing = new Outgoing(topic, message);
+    outgoing.show(hook);
     try {
-      room.acquire(share(entry));
+      return enqueue(topic, new Queued(outgoing.message()), outgoing);
+    } catch (MqException error) {
+      outgoing.finish(null, error);
+      throw error;
+    }
+  }
+
+  private CompletableFuture<Position> enqueue(String topic, Queued entry, Outgoing outgoing) {
+    try {
+      // A handler that has been interrupted can still send its results, unless that would block.
+      if (room.hasQueuedThreads() || !room.tryAcquire(share(entry))) {
+        room.acquire(share(entry));
+      }
     } catch (InterruptedException error) {
       throw MqException.interrupted();
     }
@@ -84,9 +104,9 @@ final class Producer {
         throw MqException.closed();
       }
       entry.deadline = Brokers.now() + deliveryTimeoutMs;
-      entry.send = ledger.add();
+      entry.send = new Send(ledger, outgoing);
       topics.computeIfAbsent(topic, name -> new Topic(this, name)).add(entry);
-      return entry.send;
+      return entry.send.future;
     }
   }
 
@@ -105,7 +125,7 @@ final class Producer {
 
   /** Leaves out the records that have timed out while their batch was being retried. */
   void stored(List<Queued> batch, Position first) {
-    var sends = new Ledger.Send[batch.size()];
+    var sends = new Send[batch.size()];
     for (int index = 0; index < sends.length; index++) {
       sends[index] = settle(batch.get(index)) ? batch.get(index).send : null;
     }
@@ -114,8 +134,7 @@ final class Producer {
         () -> {
           for (int index = 0; index < sends.length; index++) {
             if (sends[index] != null) {
-              ledger.stored(
-                  sends[index],
+              sends[index].stored(
                   new Position(first.topic(), first.partition(), first.offset() + index));
             }
           }
@@ -123,7 +142,7 @@ final class Producer {
   }
 
   void fail(String topic, Collection<Queued> entries, MqException error) {
-    List<Ledger.Send> sends = new ArrayList<>();
+    List<Send> sends = new ArrayList<>();
     for (Queued entry : entries) {
       if (settle(entry)) {
         sends.add(entry.send);
@@ -133,8 +152,8 @@ final class Producer {
     brokers.threads.execute(
         () -> {
           int unobservedCount = 0;
-          for (Ledger.Send send : sends) {
-            unobservedCount += ledger.failed(send, error) ? 1 : 0;
+          for (Send send : sends) {
+            unobservedCount += send.failed(error) ? 1 : 0;
           }
           if (unobservedCount > 0) {
             Brokers.LOG.error(

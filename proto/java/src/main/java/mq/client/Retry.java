@@ -1,10 +1,9 @@
 package mq.client;
 
 import io.grpc.Attributes;
-import io.grpc.CallOptions;
+import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.ClientStreamTracer;
-import io.grpc.ConnectivityState;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
@@ -12,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
-import mq.client.Brokers.Broker;
+import java.util.function.Function;
 
 /**
  * Chooses the broker and the pause for each attempt of one request or stream.
@@ -49,15 +48,16 @@ final class Retry {
   }
 
   <Q, R> R attempt(MethodDescriptor<Q, R> method, Q request, long remainingMs) {
+    long limitMs = Math.max(Math.min(timeoutMs, remainingMs), PAUSE_MIN_MS);
+    return attempt(
+        broker ->
+            new Attempt<R>(broker)
+                .run(broker.calls(), method, request, brokers.headers(), limitMs));
+  }
+
+  private <R> R attempt(Function<Broker, R> call) {
     try {
-      Broker broker = choose();
-      R response =
-          new Attempt<R>(broker)
-              .run(
-                  method,
-                  request,
-                  brokers.headers(),
-                  Math.max(Math.min(timeoutMs, remainingMs), PAUSE_MIN_MS));
+      R response = call.apply(choose());
       succeeded();
       return response;
     } catch (MqException error) {
@@ -65,17 +65,26 @@ final class Retry {
     }
   }
 
+  /** Attempts a request that the broker may hold, and that must therefore not block sends. */
+  <Q, R> R longPoll(MethodDescriptor<Q, R> method, Q request) {
+    long limitMs = Math.max(timeoutMs, PAUSE_MIN_MS);
+    return attempt(
+        broker -> {
+          Broker.Connection connection = broker.reserve();
+          try {
+            return new Attempt<R>(broker)
+                .run(connection.channel, method, request, brokers.headers(), limitMs);
+          } finally {
+            connection.release();
+          }
+        });
+  }
+
   synchronized Broker choose() {
     if (!hasFailed) {
       index = brokers.preferred.get();
     }
-    // Otherwise gRPC would wait for up to two minutes before it tries the broker or resolves its
-    // name again.
-    Broker broker = brokers.all.get(index);
-    if (broker.channel().getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
-      broker.channel().enterIdle();
-    }
-    return broker;
+    return brokers.all.get(index);
   }
 
   synchronized void succeeded() {
@@ -141,25 +150,21 @@ final class Retry {
       this.broker = broker;
     }
 
-    <Q> R run(MethodDescriptor<Q, R> method, Q request, Metadata headers, long timeoutMs) {
-      var tracing =
-          new ClientStreamTracer.Factory() {
+    <Q> R run(
+        Channel channel,
+        MethodDescriptor<Q, R> method,
+        Q request,
+        Metadata headers,
+        long timeoutMs) {
+      var tracer =
+          new ClientStreamTracer() {
             @Override
-            public ClientStreamTracer newClientStreamTracer(
-                ClientStreamTracer.StreamInfo info, Metadata ignored) {
-              return new ClientStreamTracer() {
-                @Override
-                public void streamCreated(Attributes attributes, Metadata ignored) {
-                  wasSent = true;
-                }
-              };
+            public void streamCreated(Attributes attributes, Metadata ignored) {
+              wasSent = true;
             }
           };
-      var options =
-          CallOptions.DEFAULT
-              .withDeadlineAfter(timeoutMs, TimeUnit.MILLISECONDS)
-              .withStreamTracerFactory(tracing);
-      ClientCall<Q, R> call = broker.channel().newCall(method, options);
+      var options = Brokers.tracedBy(tracer).withDeadlineAfter(timeoutMs, TimeUnit.MILLISECONDS);
+      ClientCall<Q, R> call = Brokers.newCall(channel, method, options);
       call.start(this, headers);
       call.request(1);
       call.sendMessage(request);
@@ -185,7 +190,7 @@ final class Retry {
       if (response != null) {
         result.complete(response);
       } else {
-        result.completeExceptionally(MqException.of(broker.address(), status, trailers, wasSent));
+        result.completeExceptionally(MqException.of(broker.address, status, trailers, wasSent));
       }
     }
   }

@@ -1,7 +1,7 @@
 package mq.client;
 
-import io.grpc.CallOptions;
 import io.grpc.ClientCall;
+import io.grpc.ClientStreamTracer;
 import io.grpc.ConnectivityState;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -12,8 +12,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
-import mq.client.Brokers.Broker;
 
 /**
  * The base of consumers and workers: a series of streams, of which one at a time is open.
@@ -23,7 +23,7 @@ import mq.client.Brokers.Broker;
  */
 abstract class Session<Q, R> {
   /** How often failed requests are repeated and deadlines are checked. */
-  private static final long TICK_MS = 100;
+  static final int TICK_MS = 100;
 
   /**
    * Limits the wait for the last commits and acknowledgements. Without a stream, a broker ends a
@@ -36,7 +36,6 @@ abstract class Session<Q, R> {
   private static final long EXIT_CHECK_INTERVAL_MS = 1_000;
 
   final Brokers brokers;
-  final Ledger ledger;
 
   /** Completes when the broker has first accepted the session. */
   final CompletableFuture<Void> opened = new CompletableFuture<>();
@@ -61,9 +60,14 @@ abstract class Session<Q, R> {
   private Long giveUpAt;
   private boolean hasEnded;
 
-  Session(Brokers brokers, Ledger ledger, MethodDescriptor<Q, R> method) {
+  /** Whether the JVM waits for a thread before it exits. */
+  enum Lifetime {
+    KEEPS_PROGRAM_ALIVE,
+    DAEMON
+  }
+
+  Session(Brokers brokers, MethodDescriptor<Q, R> method) {
     this.brokers = brokers;
-    this.ledger = ledger;
     this.method = method;
     retry = new Retry(brokers, Long.MAX_VALUE);
   }
@@ -96,16 +100,16 @@ abstract class Session<Q, R> {
     advance();
   }
 
-  /** Starts a thread that keeps the program alive until the session has ended. */
-  void startHandlerThread(String name, Runnable loop) {
+  /** Starts a thread that lasts until the session has ended. */
+  void startHandlerThread(String name, Lifetime lifetime, Runnable loop) {
     var thread =
-        new Thread(
+        new HandlerThread(
             () -> {
               loop.run();
               ended.exceptionally(ignored -> null).join();
             },
             name);
-    thread.setDaemon(false);
+    thread.setDaemon(lifetime == Lifetime.DAEMON);
     handlerThreads.add(thread);
     thread.start();
   }
@@ -171,6 +175,26 @@ abstract class Session<Q, R> {
   }
 
   /**
+   * Counts one more tick without a byte from the broker, and returns their number. Unlike a clock,
+   * ticks do not blame the broker for a pause of this process. Without a call, this returns 0.
+   */
+  int countSilentTick() {
+    return stream == null || stream.call == null || hasLeft
+        ? 0
+        : stream.silentTicksCount.incrementAndGet();
+  }
+
+  /** Gives up a silent stream and its connection, and turns to the next broker. */
+  void dropSilentStream() {
+    stream.connection.retire();
+    stream.failed(
+        new MqException(
+            "UNAVAILABLE",
+            stream.broker.address + ": the broker does not answer",
+            MqException.Kind.SILENCE));
+  }
+
+  /**
    * Makes the broker end the stream after it has carried out all requests. Cancelling could discard
    * the last ones.
    */
@@ -188,6 +212,7 @@ abstract class Session<Q, R> {
     retry.pauseAtLeast(Retry.PAUSE_MIN_MS);
     if (abandoned != null && abandoned.call != null) {
       abandoned.call.cancel("the stream is no longer needed", null);
+      abandoned.connection.release();
     }
   }
 
@@ -243,35 +268,51 @@ abstract class Session<Q, R> {
   private final class Stream extends ClientCall.Listener<R> {
     private ClientCall<Q, R> call;
     private Broker broker;
+    private Broker.Connection connection;
+    private final AtomicInteger silentTicksCount = new AtomicInteger();
     private volatile boolean hasResponded;
+
+    /** A large response on a slow link is no silence, so each part of it counts. */
+    private final ClientStreamTracer progress =
+        new ClientStreamTracer() {
+          @Override
+          public void inboundWireSize(long sizeBytes) {
+            silentTicksCount.set(0);
+          }
+        };
 
     void open(Q first, Metadata headers) {
       try {
         retry.sleep();
         broker = retry.choose();
         headers.merge(brokers.headers());
+        begin(first, headers);
       } catch (MqException error) {
         failed(error);
-        return;
       }
+    }
 
+    private void begin(Q first, Metadata headers) {
       synchronized (Session.this) {
-        if (stream == this) {
-          // Another executor keeps gRPC from calling the listener in the middle of one of the
-          // session's own calls.
-          call =
-              broker.channel().newCall(method, CallOptions.DEFAULT.withExecutor(brokers.threads));
-          call.start(this, headers);
-          call.request(1);
-          call.sendMessage(first);
-          brokers.timer.schedule(this::checkConnection, CONNECT_TIMEOUT_MS, TimeUnit.MILLISECONDS);
+        if (stream != this) {
+          return;
         }
+        connection = broker.reserve();
+        // Another executor keeps gRPC from calling the listener in the middle of one of the
+        // session's own calls.
+        var options = Brokers.tracedBy(progress).withExecutor(brokers.threads);
+        call = Brokers.newCall(connection.channel, method, options);
+        call.start(this, headers);
+        call.request(1);
+        call.sendMessage(first);
+        brokers.timer.schedule(this::checkConnection, CONNECT_TIMEOUT_MS, TimeUnit.MILLISECONDS);
       }
     }
 
     @Override
     public void onMessage(R response) {
       hasResponded = true;
+      silentTicksCount.set(0);
       change(
           () -> {
             if (stream == this) {
@@ -288,7 +329,7 @@ abstract class Session<Q, R> {
     public void onClose(Status status, Metadata trailers) {
       Status failed =
           status.isOk() ? Status.UNAVAILABLE.withDescription("the stream has ended") : status;
-      failed(MqException.of(broker.address(), failed, trailers, false));
+      failed(MqException.of(broker.address, failed, trailers, false));
     }
 
     /**
@@ -296,12 +337,12 @@ abstract class Session<Q, R> {
      * handshake.
      */
     private void checkConnection() {
-      if (!hasResponded && broker.channel().getState(false) == ConnectivityState.CONNECTING) {
-        failed(
-            new MqException(
-                "UNAVAILABLE",
-                broker.address() + ": the broker does not answer",
-                MqException.Kind.SILENCE));
+      synchronized (Session.this) {
+        if (stream == this
+            && !hasResponded
+            && connection.channel.getState(false) == ConnectivityState.CONNECTING) {
+          dropSilentStream();
+        }
       }
     }
 

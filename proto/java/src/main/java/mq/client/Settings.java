@@ -33,6 +33,8 @@ final class Settings {
   int timeoutMs = 30_000;
   int deliveryTimeoutMs = 120_000;
   int bufferBytes = 32 << 20;
+  SendHook sendHook;
+  HandlerHook handlerHook;
 
   /** Returns each as host:port. */
   List<String> addresses() {

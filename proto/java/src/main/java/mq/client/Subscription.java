@@ -27,8 +27,7 @@ public final class Subscription implements AutoCloseable {
     try {
       return future.get();
     } catch (ExecutionException error) {
-      MqException cause = (MqException) error.getCause();
-      throw cause.withOutcome(cause.isOutcomeUnknown()); // the copy has this thread's stack
+      throw ((MqException) error.getCause()).copy();
     } catch (InterruptedException error) {
       throw MqException.interrupted();
     }
@@ -40,8 +39,9 @@ public final class Subscription implements AutoCloseable {
   }
 
   /**
-   * Stops gracefully: lets the running handlers finish, and waits until their commits or
-   * acknowledgements are durable. Called by one of the handlers, it returns at once.
+   * Stops gracefully: lets the running handlers finish, up to a worker's stop timeout, and waits
+   * until their commits or acknowledgements are durable. Called by one of the handlers, it returns
+   * at once.
    *
    * @throws MqException if the subscription has ended with an error
    */

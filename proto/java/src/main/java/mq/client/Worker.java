@@ -7,15 +7,20 @@ import java.util.ArrayDeque;
 import java.util.Collections;
 import java.util.Deque;
 import java.util.IdentityHashMap;
+import java.util.List;
 import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import mq.client.Job.Signal;
 import mq.v1.Ack;
-import mq.v1.AckAction;
 import mq.v1.LockedRecords;
+import mq.v1.LossCause;
 import mq.v1.QueueServiceGrpc;
 import mq.v1.StreamingPullStop;
 import mq.v1.WorkClose;
 import mq.v1.WorkHeartbeat;
+import mq.v1.WorkLost;
 import mq.v1.WorkRequest;
 import mq.v1.WorkResponse;
 import mq.v1.WorkStart;
@@ -30,92 +35,216 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
 
   private static final int HEARTBEAT_INTERVAL_MS = HEARTBEAT_TIMEOUT_MS / 4;
 
-  /** The number of characters that a dead letter keeps. */
-  private static final int REASON_LENGTH_MAX = 200;
+  private static final WorkRequest HEARTBEAT =
+      WorkRequest.newBuilder().setHeartbeat(WorkHeartbeat.getDefaultInstance()).build();
+
+  /** A worker that holds jobs asks for a sign of life after each second of silence. */
+  private static final int PROBE_INTERVAL_TICKS = 1_000 / TICK_MS;
+
+  /** Leaves time to try other brokers within the 10 s by which a session outlives its stream. */
+  private static final int SILENT_TICKS_MAX = 3 * PROBE_INTERVAL_TICKS;
+
+  /** The answer to a delivery of a job whose earlier deliveries occupy too many handlers. */
+  private static final Ack MAKE_WAY = Acks.postpone(1_000);
 
   private final WorkStart.Builder start;
   private final WorkerBuilder.Handler handler;
-  private final Deque<Locked> waiting = new ArrayDeque<>();
+
+  /** Null if a stop waits for all handlers. */
+  private final Integer stopTimeoutMs;
+
+  private final Deque<Job> waiting = new ArrayDeque<>();
 
   /** Also has the jobs whose handlers have returned, and whose sends are not settled yet. */
-  private final Set<Locked> running = Collections.newSetFromMap(new IdentityHashMap<>());
+  private final Set<Job> running = Collections.newSetFromMap(new IdentityHashMap<>());
 
   private final Acks acks = new Acks();
   private long heartbeatAt = Long.MIN_VALUE;
+  private long handBackAt = Long.MAX_VALUE;
   private boolean hasSentStop;
   private boolean hasStopped;
 
-  /**
-   * A job is returned unless it has begun by beginBy, because its lock might otherwise expire and
-   * cost an attempt.
-   */
-  private record Locked(Job job, ByteString token, long beginBy) {}
-
-  Worker(Brokers brokers, Ledger ledger, WorkStart.Builder start, WorkerBuilder.Handler handler) {
-    super(brokers, ledger, QueueServiceGrpc.getWorkMethod());
+  Worker(
+      Brokers brokers,
+      WorkStart.Builder start,
+      Integer stopTimeoutMs,
+      WorkerBuilder.Handler handler) {
+    super(brokers, QueueServiceGrpc.getWorkMethod());
     this.start =
         start
             .setSessionId(UUID.randomUUID().toString())
             .setHeartbeatTimeoutMs(HEARTBEAT_TIMEOUT_MS);
+    this.stopTimeoutMs = stopTimeoutMs;
     this.handler = handler;
   }
 
   @Override
   synchronized void start() {
     super.start();
+    Lifetime lifetime = Lifetime.KEEPS_PROGRAM_ALIVE;
+    // A handler that is left behind must not keep the JVM alive, so an idle thread does that.
+    if (stopTimeoutMs != null) {
+      startHandlerThread("mq-worker", lifetime, () -> {});
+      lifetime = Lifetime.DAEMON;
+    }
+
     for (int number = 1; number <= start.getConcurrency(); number++) {
       startHandlerThread(
           "mq-worker-" + number,
+          lifetime,
           () -> {
-            for (Locked locked = take(); locked != null; locked = take()) {
-              handle(locked);
+            for (Job job = take(); job != null; job = take()) {
+              handle(job);
             }
           });
     }
   }
 
   /** Returns null once the worker is stopping. */
-  private synchronized Locked take() {
-    awaitState(() -> isStopping || !waiting.isEmpty());
-    if (isStopping) {
-      return null;
+  private synchronized Job take() {
+    while (true) {
+      awaitState(() -> isStopping || !waiting.isEmpty());
+      if (isStopping) {
+        return null;
+      }
+
+      Job job = waiting.removeFirst();
+      if (job.isRedelivered() && hasItsShareOfHandlers(job)) {
+        change(() -> acks.add(job.token(), MAKE_WAY));
+        continue;
+      }
+
+      // Interrupts are sent under the monitor, so none for an earlier job can follow this point.
+      Thread.interrupted();
+      job.thread = Thread.currentThread();
+      running.add(job);
+      return job;
     }
-    running.add(waiting.getFirst());
-    return waiting.removeFirst();
   }
 
-  private void handle(Locked locked) {
-    Ledger.Mark before = ledger.mark();
-    Ack decision = decide(locked.job);
+  /** Without this limit, the retries of one job that hangs would occupy every handler. */
+  private boolean hasItsShareOfHandlers(Job job) {
+    long count =
+        running.stream()
+            .filter(it -> it.thread != null && it.message().isSameRecord(job.message()))
+            .count();
+    return count >= Math.max(start.getConcurrency() / 2, 1);
+  }
+
+  private void handle(Job job) {
+    HandlerThread thread = HandlerThread.current();
+    thread.beginHandler();
+    Throwable error = callHandler(job);
+
+    HandlerSends sends;
+    synchronized (this) {
+      job.thread = null;
+      sends = thread.endHandler();
+      if (sends == null && error == null) {
+        answer(job, Acks.ACCEPT);
+        advance();
+        return;
+      }
+    }
+
+    Ack decision = error == null ? Acks.ACCEPT : decide(job, error);
+    if (sends == null) {
+      change(() -> answer(job, decision));
+      return;
+    }
     // The next job need not wait for this one's sends.
-    ledger
-        .afterSends(before)
+    sends
+        .outcome()
         .thenAccept(
-            lost ->
-                change(
-                    () -> {
-                      running.remove(locked);
-                      acks.add(locked.token, lost == null ? decision : Acks.RELEASE);
-                    }));
+            lost -> {
+              Ack outcome = lost == null ? decision : decide(job, lost);
+              change(() -> answer(job, outcome));
+            });
   }
 
-  private Ack decide(Job job) {
+  private Throwable callHandler(Job job) {
     try {
       handler.handle(job);
-      return Acks.ACCEPT;
-    } catch (RetryAfterException retry) {
-      return Acks.RELEASE.toBuilder().setDelayMs(retry.delayMs).build();
-    } catch (RejectException rejection) {
-      String reason = rejection.getMessage();
-      return Ack.newBuilder()
-          .setAction(AckAction.ACK_ACTION_REJECT)
-          .setReason(reason.substring(0, Math.min(reason.length(), REASON_LENGTH_MAX)))
-          .build();
+      return null;
     } catch (Throwable error) {
-      Brokers.LOG.warn("attempt {} of {} has failed", job.attempt(), job.message(), error);
-      return Acks.RELEASE;
-    } finally {
-      Thread.interrupted(); // an interrupt of this job must not fail the next one
+      return error;
+    }
+  }
+
+  private static Ack decide(Job job, Throwable error) {
+    // A handler that obeys such a signal has not failed.
+    if (job.signal != null && job.signal != Signal.TIMED_OUT) {
+      return Acks.RETURN;
+    }
+
+    boolean isChosen =
+        error instanceof RetryAfterException
+            || error instanceof PostponeException
+            || error instanceof RejectException;
+    if (!isChosen) {
+      Brokers.LOG.warn("{} has failed", job, error);
+    }
+    return Acks.decisionFor(error);
+  }
+
+  /** Does nothing for a job that was handed back at the stop timeout. */
+  private void answer(Job job, Ack decision) {
+    if (running.remove(job)) {
+      failRenewals(job);
+      acks.add(job.token(), decision);
+    }
+  }
+
+  /** Tells a handler to stop. Only a job's first signal counts. */
+  private void signal(Job job, Signal signal) {
+    if (signal == Signal.TIMED_OUT && job.thread != null && !job.isOverdue) {
+      job.isOverdue = true;
+      Brokers.LOG.warn(
+          "the handler of {} is still running after its hold time, on the thread {}",
+          job,
+          job.thread.getName());
+    }
+    if (job.signal != null) {
+      return;
+    }
+
+    job.signal = signal;
+    failRenewals(job);
+    if (job.thread != null) {
+      job.thread.interrupt();
+    }
+  }
+
+  synchronized CompletableFuture<Void> extend(Job job, int holdMs) {
+    if (job.signal != null || !running.contains(job)) {
+      throw MqException.lockLost();
+    }
+
+    job.wasExtended = true;
+    CompletableFuture<Void> renewed = acks.renew(job.token(), holdMs);
+    var giveUp =
+        brokers.timer.schedule(
+            () ->
+                renewed.completeExceptionally(
+                    MqException.unconfirmed("the extension is unconfirmed")),
+            brokers.timeoutMs,
+            TimeUnit.MILLISECONDS);
+    renewed.whenComplete((result, error) -> giveUp.cancel(false));
+
+    // The answer arrives under the monitor, so no tick sees the old time after it.
+    var moved =
+        renewed.thenRun(
+            () -> {
+              job.timeOutAt = Brokers.now() + holdMs;
+              job.expiresAt = Instant.now().plusMillis(holdMs);
+            });
+    advance();
+    return moved;
+  }
+
+  private void failRenewals(Job job) {
+    if (job.wasExtended) {
+      acks.failRenewals(job.token());
     }
   }
 
@@ -126,7 +255,7 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
             .setStreamNumber(start.getStreamNumber() + 1)
             .clone()
             .addAllHeldLockTokens(acks.heldTokens());
-    running.forEach(locked -> first.addHeldLockTokens(locked.token));
+    running.forEach(job -> first.addHeldLockTokens(job.token()));
     return WorkRequest.newBuilder().setStart(isStopping ? first.setConcurrency(0) : first).build();
   }
 
@@ -144,6 +273,8 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
           Brokers.LOG.warn("a job of {} may run again: {}", start.getGroup(), lost.getMessage());
         }
       }
+      case LOST -> lost(response.getLost());
+      case ALIVE -> Brokers.LOG.trace("the broker is alive");
       case RECLAIM -> returnWaiting();
       case STOPPED -> hasStopped = true;
       default -> Brokers.LOG.debug("ignoring an event of a later version");
@@ -152,24 +283,46 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
 
   private void locked(LockedRecords locked) {
     Instant expiresAt = Instant.now().plusMillis(locked.getLockMs());
-    long beginBy = Brokers.now() + locked.getLockMs() / 2;
+    long now = Brokers.now();
     for (var delivery : locked.getDeliveriesList()) {
-      var job =
-          new Job(
-              Message.received(locked.getTopicPartition(), delivery.getRecord()),
-              delivery.getAttempt(),
-              expiresAt);
-      waiting.add(new Locked(job, delivery.getLockToken(), beginBy));
+      Message message = Message.received(locked.getTopicPartition(), delivery.getRecord());
+      var job = new Job(this, message, delivery, expiresAt);
+      job.beginBy = now + locked.getLockMs() / 2;
+      job.timeOutAt = now + locked.getLockMs();
+      waiting.add(job);
       notify();
     }
+  }
+
+  private void lost(WorkLost lost) {
+    Set<ByteString> tokens = Set.copyOf(lost.getLockTokensList());
+    Signal signal = signalFor(lost.getCause());
+    running.stream()
+        .filter(job -> tokens.contains(job.token()))
+        .forEach(job -> signal(job, signal));
+
+    for (var jobs = waiting.iterator(); jobs.hasNext(); ) {
+      ByteString token = jobs.next().token();
+      if (tokens.contains(token)) {
+        jobs.remove();
+        acks.add(token, Acks.RETURN);
+      }
+    }
+  }
+
+  private static Signal signalFor(LossCause cause) {
+    return switch (cause) {
+      case LOSS_CAUSE_TIMED_OUT -> Signal.TIMED_OUT;
+      case LOSS_CAUSE_CANCELLED -> Signal.CANCELLED;
+      default -> Signal.LOST;
+    };
   }
 
   @Override
   void tick() {
     long now = Brokers.now();
-    if (!waiting.isEmpty() && now > waiting.getFirst().beginBy) {
-      returnWaiting();
-    }
+    checkDeadlines(now);
+    checkSilence();
     if (!isOpen) {
       return;
     }
@@ -180,8 +333,49 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
     acks.send(this::send);
     if (now > heartbeatAt) {
       heartbeatAt = now + HEARTBEAT_INTERVAL_MS;
-      send(WorkRequest.newBuilder().setHeartbeat(WorkHeartbeat.getDefaultInstance()).build());
+      send(HEARTBEAT);
     }
+  }
+
+  private void checkDeadlines(long now) {
+    if (!waiting.isEmpty() && now > waiting.getFirst().beginBy) {
+      returnWaiting();
+    }
+    for (Job job : running) {
+      if (now > job.timeOutAt) {
+        signal(job, Signal.TIMED_OUT);
+      }
+    }
+
+    if (now >= handBackAt) {
+      for (Job job : List.copyOf(running)) {
+        signal(job, Signal.STOPPING);
+        answer(job, Acks.RETURN);
+      }
+    }
+  }
+
+  private void checkSilence() {
+    // A broker may take longer to start a stream that holds no locks.
+    boolean awaitsAnswers = isOpen ? !acks.isEmpty() : !acks.heldTokens().isEmpty();
+    if (waiting.isEmpty() && running.isEmpty() && !awaitsAnswers) {
+      return;
+    }
+
+    int silentTicksCount = countSilentTick();
+    if (silentTicksCount >= SILENT_TICKS_MAX) {
+      dropSilentStream();
+    } else if (silentTicksCount > 0 && silentTicksCount % PROBE_INTERVAL_TICKS == 0) {
+      send(HEARTBEAT);
+    }
+  }
+
+  @Override
+  void beginStopping(MqException error) {
+    if (!isStopping && stopTimeoutMs != null) {
+      handBackAt = Brokers.now() + stopTimeoutMs;
+    }
+    super.beginStopping(error);
   }
 
   @Override
@@ -208,12 +402,15 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
     hasStopped = false;
     acks.retryAll();
     returnWaiting();
+    if (!error.isTransient()) {
+      running.forEach(job -> signal(job, Signal.LOST));
+    }
     return error.isTransient();
   }
 
   /** Gives back the jobs that no handler has seen. No attempt is counted for them. */
   private void returnWaiting() {
-    waiting.forEach(locked -> acks.add(locked.token, Acks.RETURN));
+    waiting.forEach(job -> acks.add(job.token(), Acks.RETURN));
     waiting.clear();
   }
 

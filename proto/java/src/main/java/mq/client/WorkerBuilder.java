@@ -8,13 +8,15 @@ import mq.v1.WorkStart;
 public final class WorkerBuilder {
   private final MqClient client;
   private final WorkStart.Builder start;
+  private Integer stopTimeoutMs;
 
   /** Runs one job. */
   @FunctionalInterface
   public interface Handler {
     /**
      * Returns to accept the job. After an exception, the job is retried as the queue is configured,
-     * unless that is a {@link RetryAfterException} or a {@link RejectException}.
+     * unless that is a {@link RetryAfterException}, {@link PostponeException} or {@link
+     * RejectException}. The thread is interrupted when the job gets a {@link Job#signal}.
      */
     void handle(Job job) throws Exception;
   }
@@ -49,6 +51,16 @@ public final class WorkerBuilder {
   }
 
   /**
+   * Limits how long closing the subscription or the client waits for running handlers. These are
+   * then interrupted and left behind, and their jobs are returned without using an attempt. By
+   * default, there is no limit.
+   */
+  public WorkerBuilder stopTimeout(Duration timeout) {
+    stopTimeoutMs = Arguments.milliseconds("the stop timeout", timeout);
+    return this;
+  }
+
+  /**
    * Runs jobs, each at least once. This waits until a broker has accepted the worker, and creates
    * the queue if there is none.
    */
@@ -56,7 +68,16 @@ public final class WorkerBuilder {
     if (start.getMaxOutstandingRecords() > 0) {
       Arguments.atLeast("the prefetch", start.getMaxOutstandingRecords(), start.getConcurrency());
     }
-    var worker = new Worker(client.brokers, client.ledger, start.clone(), handler);
+    var worker = new Worker(client.brokers, start.clone(), stopTimeoutMs, withHook(handler));
     return client.subscribe(worker, () -> Subscription.await(worker.opened));
+  }
+
+  private Handler withHook(Handler handler) {
+    HandlerHook hook = client.handlerHook;
+    if (hook == null) {
+      return handler;
+    }
+    String group = start.getGroup();
+    return job -> hook.around(new Incoming(group, job.message(), job), () -> handler.handle(job));
   }
 }

@@ -12,7 +12,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** A throwaway mqd process with free loopback ports and a temporary directory. */
+/**
+ * A throwaway mqd process with free loopback ports and a temporary directory. It ends with the JVM.
+ */
 public final class TestBroker implements AutoCloseable {
   private static final String ANY_PORT = "127.0.0.1:0";
   private static final long START_TIMEOUT_SECONDS = 60;
@@ -52,7 +54,7 @@ public final class TestBroker implements AutoCloseable {
 
   /** Stops the broker cleanly, and starts it with the same data and address. */
   public void restart() throws IOException {
-    process.destroy();
+    process.toHandle().destroy();
     process.onExit().join();
     launch();
   }
@@ -91,6 +93,8 @@ public final class TestBroker implements AutoCloseable {
     // Inherited settings could make the broker join a real cluster, or write to a real object
     // store.
     command.environment().keySet().removeIf(name -> name.startsWith("MQ_"));
+    // The pipe to the broker's standard input closes when this process ends, even by SIGKILL.
+    command.environment().put("MQ_EXIT_WITH_STDIN", "1");
     configs.forEach(
         (key, value) ->
             command

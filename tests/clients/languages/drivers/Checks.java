@@ -1,0 +1,301 @@
+import java.io.IOException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+import mq.client.Job;
+import mq.client.Message;
+import mq.client.MqClient;
+import mq.client.MqException;
+import mq.client.Position;
+import mq.client.SendHook;
+import mq.client.Start;
+import mq.client.Write;
+import mq.client.testing.TestBroker;
+import mq.v1.CancelRequest;
+import mq.v1.QueueServiceGrpc;
+
+/** Tests what is particular to the Java library: its futures, interrupts, threads and hooks. */
+class Checks {
+  static final long PATIENCE_SECONDS = 240;
+  static final Message MESSAGE = Message.of("x");
+
+  /** A compacted topic refuses messages without a key. */
+  static final String REFUSING = "refusing";
+
+  static String address;
+
+  public static void main(String[] args) throws Exception {
+    var limit = CompletableFuture.delayedExecutor(PATIENCE_SECONDS, TimeUnit.SECONDS);
+    Thread main = Thread.currentThread();
+    limit.execute(() -> giveUp(main));
+    main.setUncaughtExceptionHandler(
+        (thread, error) -> {
+          error.printStackTrace();
+          Runtime.getRuntime().halt(1);
+        });
+
+    switch (args.length == 0 ? "all" : args[0]) {
+      case "outdated" -> outdatedGrpcIsRefused();
+      case "abandon" -> abandonHandler();
+      default -> checkAll();
+    }
+  }
+
+  static void giveUp(Thread main) {
+    System.err.println("the checks hang at " + List.of(main.getStackTrace()));
+    Runtime.getRuntime().halt(1);
+  }
+
+  static void checkAll() throws Exception {
+    try (var broker = TestBroker.start()) {
+      address = broker.address();
+      try (var client = builder().build()) {
+        client.createTopic(REFUSING, 1, 0, Map.of("cleanup.policy", "compact"));
+        onlyReceivingAnErrorHandlesIt(client);
+        manyFailuresAreCountedExactly(client);
+        interruptStaysWithItsJob(client);
+        abandonedHandlerLetsProgramExit(client);
+      }
+      expiredWaitHandlesNothing();
+      closeReportsFailuresOfEndedThreads();
+      hooksSeeEverySend();
+    }
+  }
+
+  static MqClient.Builder builder() {
+    return MqClient.builder().brokers(address);
+  }
+
+  static void expect(Object expected, Object actual) {
+    if (!Objects.equals(expected, actual)) {
+      throw new AssertionError("expected " + expected + ", but got " + actual);
+    }
+  }
+
+  /** Returns the reason of the call's failure, or "ok". */
+  static String outcome(Runnable call) {
+    try {
+      call.run();
+      return "ok";
+    } catch (MqException error) {
+      return error.reason();
+    } catch (CompletionException error) {
+      return ((MqException) error.getCause()).reason();
+    }
+  }
+
+  static <T> T onNewThread(Callable<T> call) throws Exception {
+    var task = new FutureTask<>(call);
+    new Thread(task).start();
+    return task.get();
+  }
+
+  /** Waits for all sends, without being told of this thread's failures. */
+  static void settle(MqClient client) throws Exception {
+    expect("ok", onNewThread(() -> outcome(client::flush)));
+  }
+
+  static void outdatedGrpcIsRefused() {
+    try {
+      MqClient.builder();
+      throw new AssertionError("grpc-java 1.53 was accepted");
+    } catch (IllegalStateException error) {
+      expect(true, error.getMessage().matches(".*grpc-java 1\\.68.* 1\\.53\\.0.*"));
+    }
+  }
+
+  static void onlyReceivingAnErrorHandlesIt(MqClient client) throws Exception {
+    List<Consumer<CompletableFuture<Position>>> handling =
+        List.of(
+            it -> outcome(it::join),
+            it -> outcome(it.thenApply(Position::offset).thenRun(() -> {})::join),
+            it -> it.thenAccept(position -> {}).exceptionally(error -> null),
+            it -> it.whenCompleteAsync((position, error) -> {}),
+            it -> it.handleAsync((position, error) -> null, Runnable::run),
+            it -> it.exceptionallyCompose(CompletableFuture::failedFuture));
+    List<Consumer<CompletableFuture<Position>>> ignoring =
+        List.of(
+            it -> it.thenAccept(position -> {}),
+            it -> it.thenApply(Position::offset).thenRunAsync(() -> {}),
+            it -> it.orTimeout(1, TimeUnit.DAYS).thenRun(() -> {}));
+
+    for (var uses : List.of(handling, ignoring)) {
+      for (var use : uses) {
+        String expected = uses == handling ? "ok" : "INVALID_REQUEST";
+        use.accept(client.send(REFUSING, MESSAGE));
+        expect(expected, outcome(client::flush));
+
+        var failed = client.send(REFUSING, MESSAGE);
+        settle(client);
+        use.accept(failed);
+        expect(expected, outcome(client::flush));
+      }
+    }
+  }
+
+  /**
+   * More sends fail than the client keeps errors for, and the program then looks at all but one.
+   */
+  static void manyFailuresAreCountedExactly(MqClient client) throws Exception {
+    for (int ignoredCount = 0; ignoredCount < 2; ignoredCount++) {
+      List<CompletableFuture<Position>> sends = new ArrayList<>();
+      for (int number = 0; number < 110; number++) {
+        sends.add(client.send(REFUSING, MESSAGE));
+        settle(client);
+      }
+      sends.subList(0, sends.size() - ignoredCount).forEach(it -> outcome(it::join));
+      expect(ignoredCount == 0 ? "ok" : "INVALID_REQUEST", outcome(client::flush));
+    }
+  }
+
+  /** The token function holds the sends back until the program has used their futures. */
+  static void expiredWaitHandlesNothing() throws Exception {
+    var gate = new CompletableFuture<String>();
+    try (var client = builder().token(gate::get).deliveryTimeout(Duration.ofMillis(1)).build()) {
+      var awaited = client.send(REFUSING, MESSAGE);
+      try {
+        awaited.get(1, TimeUnit.MILLISECONDS);
+        throw new AssertionError("the send has not waited for its token");
+      } catch (TimeoutException expected) {
+        expect(false, awaited.isDone());
+      }
+      var other = Executors.newSingleThreadExecutor();
+      final var all =
+          other
+              .submit(
+                  () -> CompletableFuture.allOf(client.send(REFUSING, MESSAGE).thenRun(() -> {})))
+              .get();
+
+      gate.completeExceptionally(new IOException("no token"));
+      expect("TOKEN_FAILED", outcome(client::flush));
+      expect("TOKEN_FAILED", outcome(all::join));
+      expect("ok", other.submit(() -> outcome(client::flush)).get());
+      other.shutdown();
+    }
+  }
+
+  static void closeReportsFailuresOfEndedThreads() throws Exception {
+    var client = builder().build();
+    onNewThread(() -> client.send(REFUSING, MESSAGE).isDone());
+    expect("ok", outcome(client::flush));
+    System.gc();
+    expect("INVALID_REQUEST", outcome(client::close));
+    expect("ok", outcome(client::close));
+  }
+
+  /**
+   * One thread runs all jobs. Each even one is cancelled, and ends before, during or after its
+   * interrupt, which it never clears.
+   */
+  static void interruptStaysWithItsJob(MqClient client) throws Exception {
+    final int count = 60;
+    client.createTopic("cancelled", 1);
+    client.createTopic("results", 1);
+    var queues = QueueServiceGrpc.newFutureStub(client.channel());
+    var cancel = CancelRequest.newBuilder().setTopic("cancelled").setGroup("g").build();
+    var seen = new LinkedBlockingQueue<String>();
+    var worker =
+        client
+            .worker("g", "cancelled")
+            .start(
+                job -> {
+                  long offset = job.message().position().offset();
+                  if (offset % 2 == 1) {
+                    String sent = outcome(client.send("results", MESSAGE)::join);
+                    seen.add(
+                        sent + " " + job.signal() + " " + Thread.currentThread().isInterrupted());
+                    return;
+                  }
+
+                  var cancelled = queues.cancel(cancel.toBuilder().addOffsets(offset).build());
+                  while ((offset % 6 == 0 && !Thread.currentThread().isInterrupted())
+                      || (offset % 6 == 2 && !cancelled.isDone())) {
+                    LockSupport.parkNanos(100_000);
+                  }
+                  if (offset % 6 == 0) {
+                    expect(Job.Signal.CANCELLED, job.signal());
+                    seen.add(outcome(client.send("results", MESSAGE)::join) + " null false");
+                  }
+                });
+
+    for (int number = 0; number < count; number++) {
+      client.send("cancelled", MESSAGE);
+    }
+    for (int number = 0; number < count / 2 + count / 6; number++) {
+      expect("ok null false", seen.take());
+    }
+    worker.close();
+  }
+
+  static void abandonedHandlerLetsProgramExit(MqClient client) throws Exception {
+    client.createTopic("abandoned", 1);
+    client.send("abandoned", MESSAGE).join();
+    expect(0, Driver.runProgram(address, "Checks", "abandon"));
+
+    var attempt = new CompletableFuture<Integer>();
+    var worker = client.worker("g", "abandoned").start(job -> attempt.complete(job.attempt()));
+    expect(1, attempt.get());
+    worker.close();
+  }
+
+  static void abandonHandler() throws InterruptedException {
+    var begun = new CountDownLatch(1);
+    try (var client = MqClient.builder().build()) {
+      client
+          .worker("g", "abandoned")
+          .stopTimeout(Duration.ZERO)
+          .start(
+              job -> {
+                begun.countDown();
+                new Semaphore(0).acquireUninterruptibly();
+              });
+      begun.await();
+    }
+  }
+
+  static void hooksSeeEverySend() throws Exception {
+    var outcomes = new LinkedBlockingQueue<String>();
+    SendHook hook =
+        outgoing -> {
+          outgoing.setHeader("id", UUID.randomUUID().toString());
+          outgoing.whenComplete(
+              (position, error) ->
+                  outcomes.add(
+                      outgoing.topic() + " " + (error == null ? position.offset() : "failed")));
+        };
+    try (var client = builder().sendHook(hook).build()) {
+      client.createTopic("in", 1);
+      client.createTopic("out", 1);
+      client.send(REFUSING, MESSAGE);
+      expect("INVALID_REQUEST", outcome(client::flush));
+      expect("refusing failed", outcomes.take());
+
+      var call = client.atomic().write("in", MESSAGE);
+      expect(false, call.send().isRepeat());
+      expect(true, call.send().isRepeat());
+      client.consumer("g", "in").process(batch -> List.of(new Write("out", MESSAGE)));
+      for (String expected : List.of("in 0", "in 0", "out 0")) {
+        expect(expected, outcomes.take());
+      }
+
+      var reader = client.reader("out", 0, Start.EARLIEST);
+      expect(1, reader.poll(Duration.ofSeconds(PATIENCE_SECONDS)).get(0).headers().size());
+      expect(List.of(), MESSAGE.headers());
+    }
+  }
+}
