@@ -11,5 +11,6 @@ def show(job: Job) -> None:
 
 with Client() as client:
     worker = client.work("workers", "hello")
-    signal.signal(signal.SIGTERM, lambda *_: worker.stop())
+    # Jobs that still run 20 s after SIGTERM go to other workers, without using an attempt.
+    signal.signal(signal.SIGTERM, lambda *_: worker.stop(timeout=20))
     worker.run(show, concurrency=8)

@@ -8,9 +8,10 @@ from ._consumer import AsyncConsumer, Consumer
 from ._deliveries import Sent
 from ._durable_queue import Queue
 from ._errors import Error
-from ._jobs import Job
+from ._job import FencingToken, Job, Signal
 from ._messages import Batch, Record, Stored
 from ._producer import AsyncProducer, Producer
+from ._record_errors import DeadLetter, HandlerError, Retry, Skip, Stop
 from ._worker import AsyncWorker, Worker
 
 __all__ = [
@@ -21,13 +22,20 @@ __all__ = [
     "Batch",
     "Client",
     "Consumer",
+    "DeadLetter",
     "Empty",
     "Error",
+    "FencingToken",
+    "HandlerError",
     "Job",
     "Producer",
     "Queue",
     "Record",
+    "Retry",
     "Sent",
+    "Signal",
+    "Skip",
+    "Stop",
     "Stored",
     "Worker",
 ]

@@ -28,6 +28,13 @@ def milliseconds(name: str, seconds: float) -> int:
     return max(round(seconds * 1000), 1) if seconds else 0
 
 
+def long_milliseconds(name: str, seconds: float) -> int:
+    """For a field of 64 bits."""
+    if not 0 <= seconds * 1000 < 2**63:
+        raise ValueError(f"{name} is {seconds}; expected 0 or more seconds, but not infinity")
+    return math.ceil(seconds * 1000)
+
+
 def deadline_after(timeout: float | None) -> float:
     if timeout is None:
         return math.inf

@@ -18,6 +18,7 @@ from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
 from ._deliveries import resolve_in_loop
 from ._errors import Error, of_status
+from ._hooks import HandlerHook, SendHook
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
@@ -46,8 +47,11 @@ class AsyncClient:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         timeout: float = 30.0,
+        send_hook: SendHook | None = None,
+        handler_hook: HandlerHook | None = None,
     ) -> None:
-        self._brokers = Brokers(grpc.aio, Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file), timeout)
+        settings = Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file)
+        self._brokers = Brokers(grpc.aio, settings, timeout, send_hook, handler_hook)
 
     async def create_topic(
         self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
@@ -74,7 +78,7 @@ class AsyncClient:
         priority: int | None = None,
     ) -> Stored:
         headers = queue_headers(delay, ttl, priority)
-        return await self._call(_calls.produce(topic, records, key, partition, idempotency_key, headers))
+        return await self._write(_calls.produce(topic, records, key, partition, idempotency_key, headers, self._brokers.send_hook))
 
     async def produce_atomic(
         self,
@@ -84,7 +88,7 @@ class AsyncClient:
         offsets: Mapping[tuple[str, int], int] | None = None,
         idempotency_key: str | None = None,
     ) -> Stored:
-        return await self._call(_calls.atomic(writes, _calls.offsets(group, offsets), idempotency_key))
+        return await self._write(_calls.atomic(writes, _calls.offsets(group, offsets), idempotency_key, self._brokers.send_hook))
 
     async def fetch(self, topic: str, offset: int = 0, *, partition: int = 0, wait: float = 0.5) -> Batch:
         return await self._call(_calls.fetch(topic, partition, offset, wait))
@@ -108,7 +112,7 @@ class AsyncClient:
     ) -> AsyncConsumer[Record]:
         topics = topic_names(topics)
         member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
-        return AsyncConsumer(member, partial(fix_at_end, member, group, topics) if from_end else None)
+        return AsyncConsumer(member, self.produce, partial(fix_at_end, member, group, topics) if from_end else None)
 
     def consume_batches(
         self,
@@ -122,7 +126,7 @@ class AsyncClient:
     ) -> AsyncConsumer[Batch]:
         topics = topic_names(topics)
         member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
-        return AsyncConsumer(member, partial(fix_at_end, member, group, topics) if from_end else None)
+        return AsyncConsumer(member, self.produce, partial(fix_at_end, member, group, topics) if from_end else None)
 
     async def process(
         self,
@@ -137,7 +141,9 @@ class AsyncClient:
         processor = Processor(self._brokers, group, topics, from_end, rebalance_timeout, max_records)
         try:
             while (batch := await processor.run_async(processor.read(processor.take_one, pauses=True))) is not None:
-                await processor.run_async(processor.store(batch, await handler(batch) if batch.records else {}))
+                with processor.handling(batch):
+                    call = processor.encode(batch, await handler(batch) if batch.records else {})
+                await processor.run_async(processor.store(batch, call))
         finally:
             await processor.close_async()
 
@@ -166,13 +172,19 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    async def _write(self, call: _calls.Write) -> Stored:
+        with call.hooked.until_outcome():
+            return await self._call(call)
+
     async def _call(self, call: _calls.Call[T]) -> T:
         attempts = Attempts(self._brokers, call)
         while True:
             broker = self._brokers.current
-            method = self._brokers.method(broker, call.method)
             try:
-                response = await method(call.request, timeout=attempts.timeout(), metadata=self._brokers.metadata() + call.headers)
+                with self._brokers.connection_for(call) as connection:
+                    method = self._brokers.method(broker, call.method, connection=connection)
+                    metadata = self._brokers.metadata() + call.headers
+                    response = await method(call.request, timeout=attempts.timeout(), metadata=metadata)
                 return call.result(response)
             except asyncio.CancelledError:
                 self._brokers.leave(broker)  # the program's own timeout must not keep it at a broker that hangs

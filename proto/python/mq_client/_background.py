@@ -24,7 +24,6 @@ from queue import Empty, SimpleQueue
 from typing import Any, TypeVar, cast
 
 from ._brokers import Brokers
-from ._deliveries import FailedSends
 from ._exit_status import fail_if_records_were_dropped
 
 T = TypeVar("T")
@@ -60,17 +59,6 @@ class Background:
         """Makes the background threads look at the state. Must take no lock, since signal handlers call it."""
         raise NotImplementedError
 
-    def has_settled(self, sent_by: float, on_change: Callable[[], None] | None = None) -> bool | None:
-        """Whether all records that a producer was given until this time have their results. Other kinds have none.
-
-        After False, `on_change` is called once when the answer may have changed, and must take no lock. None: the producer is
-        busy, so the caller has to ask again.
-        """
-        return True
-
-    def note_failed_sends(self, failed: FailedSends) -> None:
-        """Called without any lock when a producer of the same client has given records up, before they count as settled."""
-
     def notify(self) -> None:
         """Resumes all waiting operations. The caller holds the lock."""
         while self._waiters:
@@ -95,11 +83,7 @@ class Background:
         """Nothing is awaited after the last step, so cancellation cannot lose a result."""
         loop = asyncio.get_running_loop()
         changed = asyncio.Event()
-
-        def waiter() -> None:
-            with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(changed.set)
-
+        waiter = in_running_loop(changed.set)
         try:
             while True:
                 wait = self._step(steps, waiter)
@@ -136,7 +120,10 @@ class Background:
             yield until
 
     def _spawn(self, work: Callable[[], None]) -> None:
-        """Starts a thread that closing waits for. The caller holds the lock."""
+        """Starts a thread that closing waits for. The caller holds the lock.
+
+        The thread serves all callers, and so gets none of the context variables of the one that happens to start it.
+        """
 
         def run() -> None:
             try:
@@ -149,7 +136,7 @@ class Background:
         self._count_threads(1)
         try:
             # The interpreter would wait for any other kind of thread before it lets `close_all` end that thread.
-            threading.Thread(target=contextvars.copy_context().run, args=[run], name=_THREAD_NAME, daemon=True).start()
+            threading.Thread(target=contextvars.Context().run, args=[run], name=_THREAD_NAME, daemon=True).start()
         except RuntimeError:
             self._count_threads(-1)
             raise
@@ -183,18 +170,24 @@ class Background:
             yield self._close_deadline + _END_WAIT
 
 
+def in_running_loop(function: Callable[[], object]) -> Callable[[], None]:
+    """Returns a function that any thread may call, and that has the present event loop call `function`."""
+    loop = asyncio.get_running_loop()
+
+    def schedule() -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(function)
+
+    return schedule
+
+
 def is_background_thread() -> bool:
     return threading.current_thread().name == _THREAD_NAME
 
 
-def running_of(owner: Brokers | None) -> list[Background]:
-    """The producers, consumers and workers of one client, or of all, that have threads."""
-    return [background for background in _running.copy() if owner in (None, background.owner)]
-
-
 def begin_closing_all(owner: Brokers | None) -> list[Background]:
     """Closes everything of one client, or of all, side by side. Returns what to wait for."""
-    owned = running_of(owner)
+    owned = [background for background in _running.copy() if owner in (None, background.owner)]
     for background in owned:
         background.begin_close()
     return owned

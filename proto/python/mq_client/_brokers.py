@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import copy
+import itertools
 import math
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
@@ -13,12 +15,15 @@ import grpc  # type: ignore[import-untyped,unused-ignore]
 from ._backoff import PAUSE_MIN, Backoff
 from ._calls import Call, T
 from ._errors import TOKEN_FAILED, Error, of_status
+from ._hooks import HandlerHook, SendHook
 from ._messages import POOL, message
 from ._settings import Settings
 
 #: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
 TIMEOUT_MAX = 60.0
 _HANDSHAKE_WAIT = 0.02
+#: A broker allows 256 streams on a connection and nginx 128, and gRPC silently queues further calls.
+_LONG_POLLS_PER_CONNECTION = 100
 
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", -1),
@@ -33,25 +38,35 @@ _CHANNEL_OPTIONS = [
     ("grpc.max_reconnect_backoff_ms", 1_000),
     # A connection carries a limited number of streams, so clients do not share one.
     ("grpc.use_local_subchannel_pool", 1),
+    # Variables such as https_proxy are set for downloads, and must not divert records and credentials.
+    ("grpc.enable_http_proxy", 0),
 ]
 
 
 class Brokers:
     """`api` is the module grpc or grpc.aio."""
 
-    def __init__(self, api: Any, settings: Settings, timeout: float) -> None:
+    def __init__(
+        self, api: Any, settings: Settings, timeout: float, send_hook: SendHook | None, handler_hook: HandlerHook | None
+    ) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
             raise ValueError(f"timeout is {timeout}; expected at most {TIMEOUT_MAX} seconds")
 
         self.addresses = settings.addresses
         self.timeout = timeout
+        self.send_hook = send_hook
+        self.handler_hook = handler_hook
         self.is_closed = False
         self.current = self.addresses[0]
         self._api = api
         self._settings = settings
         self._tls = settings.credentials()
-        self._channels: dict[str, Any] = {}
-        self._methods: dict[tuple[str, str], Any] = {}
+        #: By broker and number. Long polls use the connections from 1 on.
+        self._channels: dict[tuple[str, int], Any] = {}
+        self._methods: dict[tuple[str, int, str], Any] = {}
+        #: Each long poll holds a seat. Taking and returning one is atomic, since a signal could leave a lock held.
+        self._new_seats = itertools.count()
+        self._free_seats: list[int] = []
 
     def for_background(self) -> Brokers:
         """The same brokers with blocking connections of their own, which outlive the client's and its event loop."""
@@ -75,12 +90,14 @@ class Brokers:
 
     def attempt(self, call: Call[T], broker: str, timeout: float) -> T:
         metadata = self.metadata() + call.headers
-        try:
-            return call.result(self.method(broker, call.method)(call.request, timeout=timeout, metadata=metadata))
-        except grpc.RpcError as status:
-            raise self.failed(broker, status) from None
+        with self.connection_for(call) as connection:
+            method = self.method(broker, call.method, connection=connection)
+            try:
+                return call.result(method(call.request, timeout=timeout, metadata=metadata))
+            except grpc.RpcError as status:
+                raise self.failed(broker, status, connection) from None
 
-    def failed(self, broker: str, status: Any) -> Error:
+    def failed(self, broker: str, status: Any, connection: int = 0) -> Error:
         """The error of a blocking call. If the broker was not reached, first gives its connection a moment to recover.
 
         Older versions of grpcio advance a handshake only while a call waits, so calls that fail at once would fail for ever.
@@ -88,7 +105,7 @@ class Brokers:
         error = of_status(broker, status)
         if error.reason == "UNAVAILABLE":
             with suppress(grpc.RpcError, ValueError):  # the second: the client was closed meanwhile
-                check = self._channel(broker).unary_unary("/grpc.health.v1.Health/Check")
+                check = self._channel(broker, connection).unary_unary("/grpc.health.v1.Health/Check")
                 check(b"", timeout=_HANDSHAKE_WAIT, wait_for_ready=True)
         return error
 
@@ -99,34 +116,50 @@ class Brokers:
             raise Error(TOKEN_FAILED, f"the token function failed: {cause!r}", may_pass=True) from cause
         return [] if authorization is None else [("authorization", authorization)]
 
-    def method(self, broker: str, name: str, is_stream: bool = False) -> Any:
+    @contextmanager
+    def connection_for(self, call: Call[Any]) -> Iterator[int]:
+        """The number of a connection with room for one attempt. However many long polls there are, they block no send."""
+        if not call.wait:
+            yield 0
+            return
+
+        try:
+            seat = self._free_seats.pop()
+        except IndexError:
+            seat = next(self._new_seats)
+        try:
+            yield 1 + seat // _LONG_POLLS_PER_CONNECTION
+        finally:
+            self._free_seats.append(seat)
+
+    def method(self, broker: str, name: str, is_stream: bool = False, connection: int = 0) -> Any:
         """The stub of a call such as "ProducerService.ProduceOnce". A unary one takes its request as bytes."""
         if self.is_closed:
             raise ValueError("the client is closed")
-        if (broker, name) not in self._methods:
+        if (broker, connection, name) not in self._methods:
             method = POOL.FindMethodByName(f"mq.v1.{name}")
-            channel = self._channel(broker)
+            channel = self._channel(broker, connection)
             make = channel.stream_stream if is_stream else channel.unary_unary
-            self._methods[broker, name] = make(
+            self._methods[broker, connection, name] = make(
                 f"/{method.containing_service.full_name}/{method.name}",
                 request_serializer=message(method.input_type.name).SerializeToString if is_stream else None,
                 response_deserializer=message(method.output_type.name).FromString,
             )
-        return self._methods[broker, name]
+        return self._methods[broker, connection, name]
 
-    def _channel(self, broker: str) -> Any:
-        if broker not in self._channels:
+    def _channel(self, broker: str, connection: int = 0) -> Any:
+        if (broker, connection) not in self._channels:
             if self._tls is None:
                 channel = self._api.insecure_channel(broker, _CHANNEL_OPTIONS)
             else:
                 channel = self._api.secure_channel(broker, self._tls, _CHANNEL_OPTIONS)
-            self._channels.setdefault(broker, channel)  # another thread may have been faster
-        return self._channels[broker]
+            self._channels.setdefault((broker, connection), channel)  # another thread may have been faster
+        return self._channels[broker, connection]
 
     def reset(self, broker: str) -> None:
         """Closes a blocking connection that no call uses, so that the next call makes a new one."""
         self._methods.clear()
-        self._channels.pop(broker).close()
+        self._channels.pop((broker, 0)).close()
 
     def leave(self, broker: str) -> None:
         """Turns to the next broker, unless another call has done so."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from ._errors import log, of_item
+from ._hooks import HookedSend, SendHook
 from ._messages import Batch, Records, Stored, as_records, message, origin, replace_headers, with_origin
 
 T = TypeVar("T")
@@ -29,6 +30,17 @@ class Call(Generic[T]):
         self.wait = wait
         self.headers: list[tuple[str, str]] = []
         self.idempotency_key: str | None = getattr(request, "idempotency_key", None)
+
+
+class Write(Call[Stored]):
+    """A call that stores records, which pass through the send hook first."""
+
+    def __init__(self, method: str, request: Any, writes: Iterable[Any], hook: SendHook | None) -> None:
+        #: Whoever makes or drops the call must report its outcome here.
+        self.hooked = HookedSend(hook)
+        for write in writes:
+            self.hooked.add(write.topic, write.records)
+        super().__init__(method, request, _stored)
 
 
 def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None, replicas: int) -> Call[None]:
@@ -95,7 +107,8 @@ def produce(
     partition: int | None,
     idempotency_key: str | None,
     headers: Mapping[str, int],
-) -> Call[Stored]:
+    hook: SendHook | None,
+) -> Write:
     request = message("ProduceOnceRequest")(
         idempotency_key=_or_random(idempotency_key),
         topic=topic,
@@ -104,16 +117,16 @@ def produce(
     )
     for record in request.records if headers else ():
         replace_headers(record, headers)
-    return Call("ProducerService.ProduceOnce", request, _stored)
+    return Write("ProducerService.ProduceOnce", request, [request], hook)
 
 
-def atomic(writes: Mapping[str, Records], commit: Any, idempotency_key: str | None) -> Call[Stored]:
+def atomic(writes: Mapping[str, Records], commit: Any, idempotency_key: str | None, hook: SendHook | None) -> Write:
     if not hasattr(writes, "items"):
         raise TypeError(f"the records to write have the type {type(writes).__name__}; expected a dict by topic, or {{}}")
     request = message("ProduceAtomicRequest")(idempotency_key=_or_random(idempotency_key), commit=commit)
     for topic, records in writes.items():
         request.writes.add(topic=topic, records=as_records(records))
-    return Call("ProducerService.ProduceAtomic", request, _stored)
+    return Write("ProducerService.ProduceAtomic", request, request.writes, hook)
 
 
 def offsets(group: str | None, next_offsets: Mapping[tuple[str, int], int] | None) -> Any:

@@ -15,6 +15,7 @@ from ._brokers import Brokers
 from ._consumer import Consumer
 from ._deliveries import resolve
 from ._errors import Error
+from ._hooks import HandlerHook, SendHook
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored, queue_headers
@@ -33,6 +34,10 @@ class Client:
     one, and turns to the next when that fails. A call is repeated for up to `timeout` seconds, and a loop reconnects for ever.
     A `token` may be a function, which is asked for each call, and again if it fails. `cert_file` and `key_file` are for mutual
     TLS. Without `brokers`, the defaults of the other arguments are MQ_CA, MQ_TOKEN, MQ_USER and MQ_PASSWORD.
+
+    `send_hook(topic, record)` runs in the sender's context with a copy of each record, to which it may add headers. A function
+    that it returns later gets the error, or None. `handler_hook(item)` returns a context manager, in which the handler or
+    the body of a `for` loop processes that job, record or batch. `mq_client.tracing` has both for OpenTelemetry.
     """
 
     def __init__(
@@ -47,8 +52,11 @@ class Client:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         timeout: float = 30.0,
+        send_hook: SendHook | None = None,
+        handler_hook: HandlerHook | None = None,
     ) -> None:
-        self._brokers = Brokers(grpc, Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file), timeout)
+        settings = Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file)
+        self._brokers = Brokers(grpc, settings, timeout, send_hook, handler_hook)
 
     def create_topic(
         self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
@@ -82,7 +90,7 @@ class Client:
         `priority` take effect only in queues.
         """
         headers = queue_headers(delay, ttl, priority)
-        return self._brokers.call(_calls.produce(topic, records, key, partition, idempotency_key, headers))
+        return self._write(_calls.produce(topic, records, key, partition, idempotency_key, headers, self._brokers.send_hook))
 
     def produce_atomic(
         self,
@@ -93,7 +101,7 @@ class Client:
         idempotency_key: str | None = None,
     ) -> Stored:
         """Stores records by topic, and a group's next offsets by topic and partition: all or nothing."""
-        return self._brokers.call(_calls.atomic(writes, _calls.offsets(group, offsets), idempotency_key))
+        return self._write(_calls.atomic(writes, _calls.offsets(group, offsets), idempotency_key, self._brokers.send_hook))
 
     def fetch(self, topic: str, offset: int = 0, *, partition: int = 0, wait: float = 0.5) -> Batch:
         """The records from an offset on, up to about 1 MiB. There are none if none comes within `wait` seconds."""
@@ -130,7 +138,7 @@ class Client:
         member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
         if from_end:
             fix_at_end(member, group, topics)
-        return Consumer(member)
+        return Consumer(member, self.produce)
 
     def consume_batches(
         self,
@@ -147,7 +155,7 @@ class Client:
         member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
         if from_end:
             fix_at_end(member, group, topics)
-        return Consumer(member)
+        return Consumer(member, self.produce)
 
     def process(
         self,
@@ -167,7 +175,9 @@ class Client:
         processor = Processor(self._brokers, group, topics, from_end, rebalance_timeout, max_records)
         try:
             while (batch := processor.run(processor.read(processor.take_one))) is not None:
-                processor.run(processor.store(batch, handler(batch) if batch.records else {}))
+                with processor.handling(batch):
+                    call = processor.encode(batch, handler(batch) if batch.records else {})
+                processor.run(processor.store(batch, call))
         finally:
             processor.close()
 
@@ -205,3 +215,7 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _write(self, call: _calls.Write) -> Stored:
+        with call.hooked.until_outcome():
+            return self._brokers.call(call)

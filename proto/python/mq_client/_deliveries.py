@@ -1,15 +1,15 @@
-"""The futures of a background producer."""
+"""The futures of a background producer. Each notes whether the program has received its error."""
 
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Generator
+from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
 from typing import Any, NamedTuple, Union
 
 from ._errors import log
+from ._failures import FailedSend
+from ._senders import Caller, Owner
 
 
 class Sent(NamedTuple):
@@ -22,6 +22,9 @@ class Sent(NamedTuple):
 
 #: Where the first of some consecutive records is stored, or why they have failed.
 Outcome = Union[Sent, Exception]
+Sender = Union[tuple[Owner, ...], Caller]
+#: Resolves futures, and calls a function once their callbacks and waiters have had the chance to receive an error.
+Resolve = Callable[[list[Any], Outcome, Callable[[], None]], None]
 
 
 class Delivery(Future[Sent]):
@@ -30,10 +33,15 @@ class Delivery(Future[Sent]):
     Most are never used, and a future's own lock and lists would cost more than everything else in sending a record.
     """
 
-    __slots__ = ("_guard", "_index", "_is_used", "_outcome")
+    __slots__ = ("_guard", "_index", "_is_used", "_outcome", "_sender")
 
-    def __init__(self, guard: Any) -> None:
+    _failed: FailedSend | None = None
+    #: The number of threads that wait for the outcome. They have handled an error, although they wake up only later.
+    _waiting_count = 0
+
+    def __init__(self, guard: Any, sender: Sender) -> None:
         self._guard = guard
+        self._sender = sender
         self._is_used = False
         self._outcome: Outcome | None = None
         self._index = 0
@@ -52,81 +60,72 @@ class Delivery(Future[Sent]):
         """A record cannot be taken back."""
         return False
 
+    def result(self, timeout: float | None = None) -> Sent:
+        self.exception(timeout)
+        return super().result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        try:
+            with self._guard:
+                self._waiting_count += 1
+            error = super().exception(timeout)
+            _note_handled(self)
+            return error
+        finally:
+            with self._guard:
+                self._waiting_count -= 1
+
+    def add_done_callback(self, fn: Callable[[Future[Sent]], object]) -> None:
+        super().add_done_callback(_Callback(fn))
+
 
 class AsyncDelivery(asyncio.Future[Sent]):
-    """A future that notes whether the program has asked for its result."""
+    _sender: Sender
+    _failed: FailedSend | None = None
 
-    _is_used = False
-
-    def __await__(self) -> Generator[Any, None, Sent]:
-        self._is_used = True
+    def __await__(self) -> Any:
+        _note_handled(self)  # a task that has to wait calls `result` when it wakes up
         return super().__await__()
 
-    def add_done_callback(self, *arguments: Any, **options: Any) -> None:
-        self._is_used = True
-        super().add_done_callback(*arguments, **options)
+    def add_done_callback(self, fn: Callable[[Any], object], /, **options: Any) -> None:
+        super().add_done_callback(_Callback(fn), **options)
 
     def result(self) -> Sent:
-        self._is_used = True
+        _note_handled(self)
         return super().result()
 
     def exception(self) -> BaseException | None:
-        self._is_used = True
+        _note_handled(self)
         return super().exception()
 
 
-class FailedSends:
-    """Records that were given up. Unless the program has seen that, an automatic commit must not pass over their input."""
-
-    def __init__(self, error: Exception, sends: list[tuple[float, Any]]) -> None:
-        self.error = error
-        #: Set when `flush` has raised this error, or an earlier one that stands for it.
-        self.is_reported = False
-        #: Set when the input of these records is delivered again because of this error.
-        self.is_redone = False
-        #: The time and the future of each `send`.
-        self._sends = sends
-
-    def is_unobserved(self, sent_by: float = math.inf) -> bool:
-        return not self.is_reported and any(sent_at <= sent_by and not future._is_used for sent_at, future in self._sends)
-
-    def is_dropped(self) -> bool:
-        return not self.is_redone and self.is_unobserved()
+def _note_handled(future: Delivery | AsyncDelivery) -> None:
+    if future._failed is not None and future.done() and not future.cancelled():
+        future._failed.is_handled = True
 
 
-class UnobservedFailures:
-    """The failed sends that can still prevent a commit or an acknowledgement. Those that the program has seen are dropped."""
+class _Callback:
+    """A callback that raises, as `lambda future: print(future.result())` does, was written only for success."""
 
-    def __init__(self) -> None:
-        self._failures: list[FailedSends] = []
-        self._pruned_count = 0
+    def __init__(self, function: Callable[[Any], object]) -> None:
+        self._function = function
 
-    def __len__(self) -> int:
-        return len(self._failures)
+    def __call__(self, future: Any) -> None:
+        failed = future._failed
+        was_handled = failed is None or failed.is_handled
+        try:
+            self._function(future)
+        except BaseException:
+            if not was_handled:
+                failed.is_handled = False
+            raise
 
-    def add(self, failed: FailedSends) -> None:
-        # Pruning only when the list has doubled takes constant time for each failure.
-        if len(self._failures) >= 2 * self._pruned_count:
-            self._prune()
-        self._failures.append(failed)
-
-    def claim_error(self, sent_by: float) -> Exception | None:
-        """The error of a record that was sent until this time, if the program has not seen it.
-
-        The caller must then leave the input unfinished.
-        """
-        self._prune()
-        claimed = [failed for failed in self._failures if failed.is_unobserved(sent_by)]
-        for failed in claimed:
-            failed.is_redone = True
-        return claimed[0].error if claimed else None
-
-    def _prune(self) -> None:
-        self._failures = [failed for failed in self._failures if failed.is_unobserved()]
-        self._pruned_count = len(self._failures)
+    def __eq__(self, other: object) -> bool:
+        """`remove_done_callback` looks for the function."""
+        return self._function == other
 
 
-def resolve(deliveries: list[Delivery], outcome: Outcome) -> None:
+def resolve(deliveries: list[Delivery], outcome: Outcome, then: Callable[[], None]) -> None:
     with deliveries[0]._guard:
         for index, delivery in enumerate(deliveries):
             delivery._outcome = outcome
@@ -138,15 +137,23 @@ def resolve(deliveries: list[Delivery], outcome: Outcome) -> None:
             _set(delivery, outcome, delivery._index)
         except BaseException:  # noqa: BLE001 - a callback's sys.exit() would end the thread, and leave the others waiting
             log.exception("a future's callback has failed")
+        if delivery._waiting_count:
+            _note_handled(delivery)
+    then()
 
 
-def resolve_in_loop(futures: list[asyncio.Future[Sent]], outcome: Outcome) -> None:
+def resolve_in_loop(futures: list[AsyncDelivery], outcome: Outcome, then: Callable[[], None]) -> None:
+    loop = futures[-1].get_loop()
+    waits_for_callbacks = isinstance(outcome, Exception) and loop.is_running()
+
     def set_all() -> None:
         if isinstance(outcome, Exception):
             for future in futures:
                 if not future.done():
                     future.set_exception(outcome)
                     asyncio.Future.exception(future)  # the failure is logged once, and asyncio would log it for each record
+            if waits_for_callbacks:
+                loop.call_soon(then)
             return
 
         topic, partition, first_offset = outcome
@@ -155,8 +162,12 @@ def resolve_in_loop(futures: list[asyncio.Future[Sent]], outcome: Outcome) -> No
             if not future.done():
                 future.set_result(make(Sent, (topic, partition, offset)))
 
-    with suppress(RuntimeError):  # the loop is closed
-        futures[-1].get_loop().call_soon_threadsafe(set_all)
+    try:
+        loop.call_soon_threadsafe(set_all)
+    except RuntimeError:  # the loop is closed
+        waits_for_callbacks = False
+    if not waits_for_callbacks:
+        then()
 
 
 def _set(future: Future[Sent], outcome: Outcome, index: int) -> None:

@@ -12,7 +12,8 @@ from . import _calls
 from ._client import Client
 from ._errors import Error, log, of_item
 from ._held_items import UNNAMED, HeldItems
-from ._jobs import Decision, warn_of_failed_acks
+from ._job import Decision
+from ._jobs import warn_of_failed_acks
 from ._messages import message
 from ._pickling import Pickling
 

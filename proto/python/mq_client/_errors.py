@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import traceback
 from typing import Any
 
 log = logging.getLogger("mq_client")
@@ -13,6 +14,9 @@ _TRANSPORT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "
 _PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ", "SESSION_EXPIRED"}
 #: How grpcio reports a call that never had a connection.
 _NOT_SENT_DETAILS = ("failed to connect to all addresses", "DNS resolution failed")
+
+#: The length of the reason that a dead letter keeps, in characters.
+_REASON_LENGTH_MAX = 200
 
 TOKEN_FAILED = "TOKEN_FAILED"
 
@@ -47,6 +51,19 @@ class Error(Exception):
         if self.idempotency_key is not None and (self.may_pass or self.outcome_unknown):
             doubt += f"; repeat the call with idempotency_key={self.idempotency_key!r}"
         return f"{self.message} ({self.reason}){doubt}"
+
+
+def describe(error: BaseException) -> str:
+    """The type and the message, also of an exception whose `__str__` fails."""
+    return "".join(traceback.format_exception_only(type(error), error)).strip()
+
+
+def reason_text(text: str | bytes | None) -> str:
+    """A reason as the broker keeps it. A lone surrogate, as in an undecodable file name, would make its request invalid."""
+    if not isinstance(text, (str, bytes, type(None))):
+        raise TypeError(f"reason has the type {type(text).__name__}; expected a str")
+    decoded = text.decode(errors="replace") if isinstance(text, bytes) else text or ""
+    return decoded[:_REASON_LENGTH_MAX].encode(errors="replace").decode()
 
 
 def of_status(broker: str, status: Any) -> Error:

@@ -9,31 +9,24 @@ from __future__ import annotations
 
 import os
 import sys
-import threading
 from typing import Any
 
-from ._deliveries import FailedSends
 from ._errors import log
+from ._failures import FailedSend, Failures
 
-#: One failure decides the exit status. A few more are kept, because the program may still ask for the results of some.
-_FAILURES_MAX = 16
-
-_lock = threading.Lock()
-_failures: list[FailedSends] = []
+_failures = Failures()
 
 
-def note_failure(failed: FailedSends) -> None:
-    with _lock:
-        _failures[:] = [it for it in [*_failures, failed] if it.is_dropped()][:_FAILURES_MAX]
+def note_failure(failed: FailedSend) -> None:
+    _failures.add(failed)
 
 
 def fail_if_records_were_dropped() -> None:
     """Called at exit, after all producers were closed."""
-    with _lock:
-        dropped = next((it for it in _failures if it.is_dropped()), None)
+    error = _failures.report(lambda failed: not failed.is_reported)
     has_crashed = hasattr(sys, "last_value")
-    if dropped is not None and not has_crashed:
-        log.error("exiting with status 120, because records were not sent: %s; to handle this, call flush()", dropped.error)
+    if error is not None and not has_crashed:
+        log.error("exiting with status 120, because records were not sent: %s; to handle this, call flush()", error)
         sys.stderr = _FailsAtExit(sys.stderr)
 
 
@@ -55,9 +48,8 @@ class _FailsAtExit:
 
 
 def _forget_parent() -> None:
-    global _lock
-    _lock = threading.Lock()
-    _failures.clear()
+    global _failures
+    _failures = Failures()
 
 
 if hasattr(os, "register_at_fork"):

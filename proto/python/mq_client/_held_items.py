@@ -17,7 +17,8 @@ from . import _calls
 from ._background import Background
 from ._brokers import Brokers
 from ._errors import log
-from ._jobs import ABANDON, ACCEPT, Decision, warn_of_failed_acks
+from ._job import ABANDON, ACCEPT, Decision
+from ._jobs import warn_of_failed_acks
 
 #: Stands for a `task_done` that names no item. None is a valid item.
 UNNAMED = object()

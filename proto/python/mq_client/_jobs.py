@@ -2,81 +2,39 @@
 
 from __future__ import annotations
 
+import math
 import time
 import uuid
-from collections import defaultdict, deque
-from collections.abc import Iterable
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any
 
 from . import _calls
+from ._acks import Acks, Renewal
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import CLOSE_WAIT, Steps
 from ._brokers import Brokers
-from ._deliveries import FailedSends, UnobservedFailures
-from ._errors import Error, log, of_item, of_status
+from ._errors import Error, log, of_status
 from ._hold_times import HoldTimes
-from ._messages import Record, message, origin
-from ._session import RETRY_PAUSE, Session
+from ._job import ABANDON, ACCEPT, RETURN, Decision, Job, Signal
+from ._messages import POOL, message, origin
+from ._senders import Handling, Owner
+from ._session import Session
+from ._silence import Silence
 
 _Request = message("WorkRequest")
 
-
-class Decision(NamedTuple):
-    #: An mq.v1.AckAction without its prefix.
-    action: str
-    delay_ms: int | None = None
-    reason: str = ""
-
-    def acks(self, tokens: list[bytes]) -> list[Any]:
-        """Messages mq.v1.Ack, each of which fits into a request."""
-        fields = {"action": f"ACK_ACTION_{self.action}", "delay_ms": self.delay_ms, "reason": self.reason}
-        firsts = range(0, len(tokens), _calls.TOKENS_MAX)
-        return [message("Ack")(lock_tokens=tokens[first : first + _calls.TOKENS_MAX], **fields) for first in firsts]
-
-
-ACCEPT = Decision("ACCEPT")
-#: For work that was begun and abandoned.
-ABANDON = Decision("RELEASE", delay_ms=0)
-_RETURN = Decision("RETURN")
-_OUTCOMES = {"ACCEPT": "accepted", "RELEASE": "released for a retry", "REJECT": "rejected"}
-
-
-class Job:
-    """A record that is locked for this worker. Any thread may settle it, once."""
-
-    def __init__(self, locked: Any, delivery: Any, jobs: Jobs) -> None:
-        self.topic: str = locked.topic_partition.topic
-        self.partition: int = locked.topic_partition.partition
-        self.record: Record = delivery.record
-        #: 1, plus the number of attempts that have failed.
-        self.attempt: int = delivery.attempt
-        self._token: bytes = delivery.lock_token
-        self._jobs = jobs
-        self._received_at = time.monotonic()
-        #: The job is returned if it has not begun by then, because its lock would otherwise expire and cost an attempt.
-        self._begin_by: float = self._received_at + locked.lock_ms / 1000 / 2
-        self._decision: Decision | None = None
-        self._is_decided_by_default = False
-
-    def accept(self) -> None:
-        """The job is done."""
-        self._jobs.decide(self, ACCEPT)
-
-    def retry(self, delay: float | None = None) -> None:
-        """The attempt has failed. The job comes again after `delay` seconds, or as the queue is configured."""
-        self._jobs.decide(self, Decision("RELEASE", None if delay is None else milliseconds("delay", delay)))
-
-    def reject(self, reason: str = "") -> None:
-        """No attempt can succeed. The job becomes a dead letter."""
-        checked = message("Ack")(reason=reason)  # a wrong type must fail here, not in the background
-        self._jobs.decide(self, Decision("REJECT", reason=checked.reason))
-
-    def __repr__(self) -> str:
-        return f"<job at offset {self.record.offset} of {self.topic}/{self.partition}>"
+_OUTCOMES = {"ACCEPT": "accepted", "RELEASE": "released for a retry", "REJECT": "rejected", "POSTPONE": "postponed"}
+_LOSS_CAUSES = POOL.FindEnumTypeByName("mq.v1.LossCause").values_by_name
+_SIGNALS = {
+    _LOSS_CAUSES["LOSS_CAUSE_TIMED_OUT"].number: Signal.TIMED_OUT,
+    _LOSS_CAUSES["LOSS_CAUSE_CANCELLED"].number: Signal.CANCELLED,
+}
+#: For a job that already occupies its share of the handlers.
+_MAKE_ROOM = Decision("POSTPONE", postpone_ms=1_000)
 
 
 class Jobs(Session[Job]):
-    """A job moves from `_waiting` to `_running` to `_decided`, and is forgotten when the broker has answered."""
+    """A job moves from `_waiting` to `_running` to `_acks`, and is forgotten when the broker has answered."""
 
     METHOD = "QueueService.Work"
 
@@ -106,18 +64,21 @@ class Jobs(Session[Job]):
         self._lock_ms = None if lock is None else milliseconds("lock", lock)
         self._waiting: dict[bytes, Job] = {}
         self._running: dict[bytes, Job] = {}
-        self._decided: dict[bytes, Decision] = {}
-        #: Each token of `_decided` is in one of these two. The second has the correlation ids.
-        self._unsent: list[bytes] = []
-        self._sent: deque[tuple[int, list[bytes]]] = deque()
-        self._waits_for_sends = self.is_automatic
-        #: When the last decision was made, and how many of `_unsent` wait for the records that were sent until a time.
-        self._decided_at = 0.0
-        self._held_acks: tuple[int, float] | None = None
-        #: The sends that have failed while a job was running or its acknowledgement was unsent, by its token.
-        self._failed_sends: dict[bytes, UnobservedFailures] = {}
-        self._last_id = 0
-        self._send_at = 0.0
+        #: The jobs whose handlers `run` has called and that have not returned, whether they are settled or not.
+        self.handled: set[Job] = set()
+        self._acks = Acks()
+        #: Whether a held acknowledgement may have become free to send.
+        self._checks_held = False
+        #: No hold time ends before this time.
+        self._expiry_check_at = math.inf
+        self._stop_deadline = math.inf
+        #: Whether the stop's deadline has passed, and the running jobs were returned.
+        self.has_given_up = False
+        self._silence = Silence()
+        #: Whether the worker has cancelled its stream because the broker is silent.
+        self._is_leaving_broker = False
+        #: How a loop's unsettled jobs are released when the worker closes, if an exception has ended the loop.
+        self._interruption: Decision | None = None
         self._heartbeat_at = 0.0
         self._has_sent_stop = False
         self._has_stopped = False
@@ -151,13 +112,81 @@ class Jobs(Session[Job]):
             self._ask_for(concurrency)
             self.is_automatic = False
 
+    def stop_within(self, timeout: float | None) -> None:
+        self._stop_deadline = min(self._stop_deadline, deadline_after(timeout))
+        self.stop()
+
+    def time_to_stop_deadline(self) -> float | None:
+        return None if self._stop_deadline == math.inf else max(self._stop_deadline - time.monotonic(), 0.0)
+
     def take_one(self) -> Job | None:
         self._concurrency = self._concurrency or 1
-        if not self._waiting or len(self._running) >= self._running_max:
+        while self._waiting and len(self._running) < self._running_max:
+            token = next(iter(self._waiting))
+            job = self._waiting.pop(token)
+            if job._delivery.redelivered and self._has_its_share(job):
+                self._acknowledge(token, _MAKE_ROOM)
+                continue
+            self._running[token] = job
+            return job
+        return None
+
+    def _has_its_share(self, job: Job) -> bool:
+        """Whether earlier deliveries occupy half of the handlers. A job that hangs in every attempt would take them all."""
+        offset = job.record.offset
+        busy = {*self.handled, *self._running.values()}
+        count = sum(it.record.offset == offset and it.partition == job.partition and it.topic == job.topic for it in busy)
+        return count >= max(self._concurrency // 2, 1)
+
+    def begin(self, handling: Handling, items: Sequence[Job]) -> None:
+        handling.items = items
+        for job in items:
+            job._handling = handling
+
+    def owner_of_sends(self, handling: Handling) -> Owner | None:
+        # The jobs of one poll share their sends, since a program may send the results of all before it accepts any.
+        if self._has_ended or all(job._decision is not None for job in reversed(handling.items)):
             return None
-        token = next(iter(self._waiting))
-        job = self._running[token] = self._waiting.pop(token)
-        return job
+        if handling.owner is None:
+            with self.lock:
+                handling.owner = handling.owner or Owner(self._note_settled_sends)
+        return handling.owner
+
+    def _note_settled_sends(self) -> None:
+        self._checks_held = True
+        self.wake()
+
+    def note_interruption(self, error: BaseException) -> None:
+        self._interruption = Decision.after(error, ABANDON.delay_ms)
+
+    def extend(self, job: Job, hold: float) -> Steps[None]:
+        hold_ms = milliseconds("hold", hold)
+        if not hold_ms:
+            raise ValueError("hold is 0; expected a positive number of seconds")
+        deadline = time.monotonic() + self._brokers.timeout
+        renewal = Renewal(job, hold_ms)
+        self._check_extendable(job)
+        self._acks.renew(renewal)
+        self.wake()
+
+        while not renewal.is_answered:
+            self._check_extendable(job)
+            if time.monotonic() >= deadline:
+                problem = f"the extension of {job} is unconfirmed after {self._brokers.timeout} s"
+                raise Error("DEADLINE_EXCEEDED", problem, may_pass=True, outcome_unknown=True)
+            yield deadline
+        if renewal.error is not None:
+            raise renewal.error
+
+    def _check_extendable(self, job: Job) -> None:
+        if job.signal is not None:
+            raise Error("LOCK_LOST", f"cannot extend {job}, which has the signal {job.signal.value}")
+        if job._decision is not None:
+            raise Error("ALREADY_SETTLED", f"cannot extend {job}, which is settled")
+
+    def set_expiry(self, job: Job, expires_at: float) -> None:
+        job._expires_at = expires_at
+        self._expiry_check_at = min(self._expiry_check_at, expires_at)
 
     def poll(self, max_records: int, timeout: float | None, pauses: bool) -> Steps[list[Job]]:
         positive("max_records", max_records)
@@ -185,8 +214,8 @@ class Jobs(Session[Job]):
                 self.raise_failure()
                 raise ValueError("cannot commit after close()")
             self.finish()
-        tokens = list(self._decided)
-        yield from self._until_confirmed(lambda: self._decided.keys().isdisjoint(tokens))
+        tokens = list(self._acks.decided)
+        yield from self._until_confirmed(lambda: self._acks.decided.keys().isdisjoint(tokens))
 
         refusal = self._refusal
         self._refusal = None
@@ -206,12 +235,12 @@ class Jobs(Session[Job]):
                 job._decision = decision
                 is_held = self._running.pop(job._token, None) is not None
                 if is_held and not self._has_ended:
-                    self._acknowledge(job._token, decision)
+                    self._acknowledge_job(job, decision)
                     return
 
         if first is None:
             self._decide_after_close(job, decision)
-        else:
+        elif first != RETURN:  # the handler cannot know when the worker gives its job back
             self._check_repeat(job, first, decision)
 
     def _check_repeat(self, job: Job, first: Decision, second: Decision) -> None:
@@ -233,6 +262,11 @@ class Jobs(Session[Job]):
     def _decide_after_close(self, job: Job, decision: Decision) -> None:
         """A late acknowledgement still counts, unless another worker has the job by now."""
         log.warning("%s is settled after its worker was closed, and may run again", job)
+        owner = job._owner
+        now = time.monotonic()
+        if decision == ACCEPT and owner is not None and (owner.awaited(now) or owner.claim_error(now) is not None):
+            return
+
         brokers = self.owner.for_background()
         try:
             call = _calls.acknowledge(self._start_message.group, decision.acks([job._token]))
@@ -242,22 +276,25 @@ class Jobs(Session[Job]):
         finally:
             brokers.disconnect()
 
-    def _acknowledge(self, token: bytes, decision: Decision) -> None:
-        if not self._unsent:
-            self.wake()
-        self._decided[token] = decision
-        self._decided_at = time.monotonic()
-        self._unsent.append(token)
+    def _acknowledge_job(self, job: Job, decision: Decision) -> None:
+        if decision.action == "RELEASE" and is_excused(job):
+            decision = RETURN
+        owner = job._owner
+        if owner is None or decision == RETURN:
+            self._acknowledge(job._token, decision)
+        else:
+            self._acks.hold(job._token, decision, owner)
+            self._note_settled_sends()
 
-    def note_failed_sends(self, failed: FailedSends) -> None:
-        with self.lock:
-            for token in [*self._running, *self._unsent] if self._waits_for_sends else ():
-                self._failed_sends.setdefault(token, UnobservedFailures()).add(failed)
+    def _acknowledge(self, token: bytes, decision: Decision) -> None:
+        if not self._acks.has_unsent:
+            self.wake()
+        self._acks.add(token, decision)
 
     def _return_waiting(self) -> None:
         """Gives back the jobs that the program has not seen. No attempt is counted for them."""
         for token in self._waiting:
-            self._acknowledge(token, _RETURN)
+            self._acknowledge(token, RETURN)
         self._waiting.clear()
 
     def _first_request(self) -> Any:
@@ -267,7 +304,7 @@ class Jobs(Session[Job]):
         records_max = self._running_max if self.is_automatic and self._lock_ms else self._prefetch
         start = message("WorkStart")(
             stream_number=self._stream_number,
-            held_lock_tokens=[*self._running, *(token for token, decision in self._decided.items() if decision != _RETURN)],
+            held_lock_tokens=[*self._running, *(token for token, decision in self._acks.decided.items() if decision != RETURN)],
             concurrency=0 if self.is_stopped else self._concurrency,
             max_outstanding_records=records_max,
             **self._times._asdict(),
@@ -276,6 +313,7 @@ class Jobs(Session[Job]):
         return _Request(start=start)
 
     def _handle(self, response: Any) -> None:
+        self._silence.reset()
         event = response.WhichOneof("event")
         if event == "locked":
             self._locked(response.locked)
@@ -285,6 +323,8 @@ class Jobs(Session[Job]):
             self._has_stopped = True
         elif event == "reclaim":
             self._return_waiting()
+        elif event == "lost":
+            self._lost(response.lost)
 
     def _locked(self, locked: Any) -> None:
         source = origin(locked.topic_partition)
@@ -292,18 +332,74 @@ class Jobs(Session[Job]):
             job = Job(locked, delivery, self)
             job.record.MergeFromString(source)
             self._waiting[job._token] = job
+            self._expiry_check_at = min(self._expiry_check_at, job._expires_at)
 
     def _acked(self, result: Any) -> None:
-        errors = {token: of_item(failure.error) for failure in result.failures for token in failure.lock_tokens}
-        while self._sent and self._sent[0][0] <= result.correlation_id:
-            for token in self._sent.popleft()[1]:
-                error = errors.get(token)
-                if error is not None and error.may_pass:
-                    self._unsent.append(token)
-                    self._send_at = time.monotonic() + max(RETRY_PAUSE, error.retry_after)
-                elif self._decided.pop(token) != _RETURN and error is not None:
-                    self._refusal = self._refusal or error
-                    self._log(f"a job may run again: {error.message}")
+        for error in self._acks.note_result(result):
+            self._refusal = self._refusal or error
+            self._log(f"a job may run again: {error.message}")
+
+    def _lost(self, lost: Any) -> None:
+        signal = _SIGNALS.get(lost.cause, Signal.LOST)
+        for token in lost.lock_tokens:
+            if self._waiting.pop(token, None) is not None:
+                self._acknowledge(token, RETURN)
+            elif (job := self._running.get(token)) is not None:
+                if signal is Signal.TIMED_OUT:
+                    self._time_out(job)
+                job._tell(signal)
+
+    def _time_out(self, job: Job) -> None:
+        if job._expires_at != math.inf:
+            job._expires_at = math.inf
+            job._tell(Signal.TIMED_OUT)
+            self._log(f"{job} is still running after its hold time, and may run again; call job.extend(), or raise hold_max")
+
+    def _check_timers(self) -> None:
+        if self._is_due(self._stop_deadline):
+            self.has_given_up = True
+            for job in list(self._running.values()):
+                job._tell(Signal.STOPPING)
+                self.decide_by_default(job, RETURN)
+        if self.is_closing:
+            for job in self._running.values():
+                job._tell(Signal.STOPPING if self._failure is None else Signal.LOST)
+
+        while self._is_due(self._expiry_check_at):
+            self._check_hold_times()
+        if self._checks_held:
+            self._release_held()
+        self._watch_broker()
+
+    def _check_hold_times(self) -> None:
+        now = time.monotonic()
+        for job in self._running.values():
+            if job._expires_at <= now:
+                self._time_out(job)
+        if any(job._expires_at <= now for job in self._waiting.values()):
+            self._return_waiting()
+        self._expiry_check_at = min((it._expires_at for it in (*self._running.values(), *self._waiting.values())), default=math.inf)
+
+    def _release_held(self) -> None:
+        self._checks_held = False
+        for token, (owner, decided_at) in list(self._acks.held.items()):
+            if self._are_sends_settled(owner, decided_at):
+                self._acks.release(token)
+
+    def _watch_broker(self) -> None:
+        holds_jobs = self._running or self._waiting or self._acks.decided
+        if not holds_jobs or self._call is None or self._is_half_closed or self._is_leaving_broker:
+            self._silence.reset()
+            return
+
+        self._silence.watch()
+        while self._is_due(self._silence.tick_at):
+            self._silence.tick()
+            if self._silence.is_too_long:
+                self._is_leaving_broker = True
+                self._deferred.append(self._call.cancel)
+                return
+            self._send(_Request(heartbeat={}))
 
     def _send_due(self) -> None:
         if self.is_stopped:
@@ -317,41 +413,27 @@ class Jobs(Session[Job]):
         if self._waiting and self._is_due(next(iter(self._waiting.values()))._begin_by):
             self._return_waiting()
 
-        if self._unsent and self._is_due(self._send_at):
-            self._send_decisions()
+        if self._acks.has_unsent and self._is_due(self._acks.send_at):
+            self._send_acks()
         while self._is_due(self._heartbeat_at):
             self._send(_Request(heartbeat={}))
             self._warn_of_stall()
             self._heartbeat_at = time.monotonic() + self._times.heartbeat_interval
 
-        if self.is_closing and self._has_stopped and not self._decided:
+        if self.is_closing and self._has_stopped and not self._acks.decided:
+            if self._interruption is not None:
+                for token in self._running:
+                    self._acks.add(token, self._interruption)
+                self._send_acks()
+                self._acks = Acks()  # closing releases these jobs anyway, so nothing waits for the result
             self._has_ended = True
             self._has_sent_close = True
             self._send(_Request(close={}))
             self._half_close()
 
-    def _send_decisions(self) -> None:
-        count, decided_at = self._held_acks = self._held_acks or (len(self._unsent), self._decided_at)
-        if self._waits_for_sends and not self._are_sends_settled(decided_at):
-            return
-        self._held_acks = None
-
-        by_decision = defaultdict(list)
-        for token in self._unsent[:count]:
-            failures = self._failed_sends.pop(token, None)
-            has_lost_sends = failures is not None and failures.claim_error(decided_at) is not None
-            if has_lost_sends and self._decided[token] == ACCEPT:
-                self._decided[token] = Decision("RELEASE")
-            by_decision[self._decided[token]].append(token)
-        del self._unsent[:count]
-        if self._unsent:
-            self.wake()
-
-        for decision, tokens in by_decision.items():
-            for ack in decision.acks(tokens):
-                self._last_id += 1
-                self._send(_Request(ack={"correlation_id": self._last_id, "acks": [ack]}))
-                self._sent.append((self._last_id, list(ack.lock_tokens)))
+    def _send_acks(self) -> None:
+        for ack in self._acks.take_requests():
+            self._send(_Request(ack=ack))
 
     def _warn_of_stall(self) -> None:
         patience = self._times.heartbeat_timeout_ms / 1000
@@ -364,6 +446,10 @@ class Jobs(Session[Job]):
             )
 
     def _failed(self, broker: str, status: Any) -> Error:
+        if self._is_leaving_broker:
+            self._brokers.reset(broker)  # behind one address, a new connection may reach another broker
+            return Error("UNAVAILABLE", f"{broker} does not answer heartbeats", may_pass=True)
+
         error = of_status(broker, status)
         # A restarted container may have a new address. After failed lookups, a channel waits for up to two minutes before the
         # next one, and the session would end long before that.
@@ -376,17 +462,21 @@ class Jobs(Session[Job]):
             return
         self._has_sent_stop = False
         self._has_stopped = False
-        self._sent.clear()
-        self._unsent = list(self._decided)
-        self._held_acks = None
+        self._is_leaving_broker = False
+        self._acks.repeat_unanswered()
         self._heartbeat_at = 0.0
         self._return_waiting()  # the session may end before the next stream begins
         if error is not None and not error.may_pass:
             raise error
 
     def _unconfirmed(self) -> str:
-        count = len(self._decided) + (0 if self._has_sent_close else len(self._running))
+        count = len(self._acks.decided) + (0 if self._has_sent_close else len(self._running))
         return f"the acknowledgements of {count} jobs" if count else ""
+
+
+def is_excused(job: Job) -> bool:
+    """Whether a failure of the handler only obeys its signal, and so counts as no attempt and is not logged."""
+    return job.signal is not None and job.signal is not Signal.TIMED_OUT
 
 
 def warn_of_failed_acks(reasons: list[str]) -> None:

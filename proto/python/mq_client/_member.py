@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -17,10 +17,10 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import Steps
 from ._brokers import Brokers
-from ._deliveries import FailedSends, UnobservedFailures
 from ._errors import Error, of_item
 from ._fetched import Fetched, Partition
 from ._messages import Record, message
+from ._senders import Handling, Owner
 from ._session import RETRY_PAUSE, Item, Session
 
 _Request = message("ConsumeRequest")
@@ -61,6 +61,7 @@ class Member(Session[Item]):
             rebalance_timeout_ms=milliseconds("rebalance_timeout", rebalance_timeout or 0),
             explicit_release=True,
         )
+        self.group = group
         self._epoch = 0
         self._partitions: dict[tuple[bytes, int], Partition] = {}
         self._fetched = Fetched(self.HANDS_OUT_GAPS)
@@ -74,10 +75,11 @@ class Member(Session[Item]):
         self._commit_at = 0.0
         #: When the program last finished records.
         self._finished_at = 0.0
-        #: An automatic commit that waits for the records which were sent until a time.
+        #: A commit that waits for the records which were sent until a time.
         self._held_commit: tuple[dict[Partition, int], float] | None = None
-        #: The sends that have failed while there were uncommitted records.
-        self._failed_sends = UnobservedFailures()
+        #: The sends of all the member's handlers, and the handler that has got the latest records.
+        self._owner = Owner(self.wake)
+        self._handling: Handling | None = None
         #: Whether the background thread will look at the positions without being woken.
         self._is_commit_planned = False
         #: Whether the member was removed for being slow, and has committed nothing since.
@@ -112,6 +114,37 @@ class Member(Session[Item]):
             return records
 
         return (yield from self.read(take, deadline, pauses)) or []
+
+    def begin(self, handling: Handling, items: Sequence[Any]) -> None:
+        handling.items = items
+        self._handling = handling
+
+    def is_in_progress(self, handling: Handling) -> bool:
+        return handling is self._handling and bool(self._in_hand)
+
+    def owner_of_sends(self, handling: Handling) -> Owner | None:
+        if not self.is_in_progress(handling) or self._has_ended:
+            return None
+        if self._held_commit is None:
+            # The records that are already finished get a commit of their own, which this send can neither delay nor fail.
+            with self.lock:
+                self._held_commit = self._held_commit or (self._uncommitted(), self._finished_at)
+        return self._owner
+
+    def pause_before_retry(self, delay: float) -> Steps[bool]:
+        """False: the record in hand is given back instead, because the member has stopped or its partition is taken away."""
+        deadline = deadline_after(delay)
+        yield 0.0  # a task that retries without a delay must let the event loop run
+        while not self.is_stopped and not any(it.is_revoked or it.is_lost for it in self._in_hand):
+            if time.monotonic() >= deadline:
+                return True
+            yield deadline
+
+        for partition in self._in_hand:
+            partition.handed = partition.finished
+        self._in_hand.clear()
+        self.wake()
+        return False
 
     def commit_requested(self) -> bool:
         with self.lock:
@@ -151,6 +184,7 @@ class Member(Session[Item]):
         yield from self._until_confirmed(lambda: all(it.is_lost or it.committed >= to for it, to in targets.items()))
         lost = sorted(str(it) for it, to in targets.items() if it.committed < to)
         if lost:
+            self.raise_failure()  # a failed send, after which the member gives all its partitions up
             problem = f"the member has lost {', '.join(lost)}, whose uncommitted records are delivered again"
             if self._was_too_slow:
                 problem += "; it took longer than rebalance_timeout to finish them"
@@ -278,11 +312,14 @@ class Member(Session[Item]):
             self.fail(Error("UNKNOWN_MEMBER", problem))
         self._was_too_slow = True
 
+    def _uncommitted(self) -> dict[Partition, int]:
+        return {it: it.finished for it in self._partitions.values() if it.committed < it.finished}
+
     def _send_due(self) -> None:
-        offsets = {it: it.finished for it in self._partitions.values() if it.committed < it.finished}
+        offsets = self._uncommitted()
         self._is_commit_planned = bool(offsets)
         if offsets and not self._committing and self._is_due(self._commit_at):
-            self._commit(self._behind_sends(offsets) if self.is_automatic else offsets)
+            self._commit(self._behind_sends(offsets))
 
         released = [key for key, it in self._partitions.items() if it.is_revoked and it.committed == it.handed]
         if released:
@@ -301,23 +338,18 @@ class Member(Session[Item]):
             self._send(_Request(commit={"offsets": committed}))
 
     def _behind_sends(self, finished: dict[Partition, int]) -> dict[Partition, int]:
-        """The offsets that may be committed now. They are held until the records that were sent before them are stored."""
+        """The offsets that may be committed now. They are held until the records that their handlers sent are stored."""
         offsets, finished_at = self._held_commit = self._held_commit or (finished, self._finished_at)
-        if not self._are_sends_settled(finished_at):
+        if not self._are_sends_settled(self._owner, finished_at):
             return {}
         self._held_commit = None
 
-        if (error := self._failed_sends.claim_error(finished_at)) is not None:
+        if (error := self._owner.claim_error(finished_at)) is not None:
             self._lose(list(self._partitions.values()))
             self.fail(error)
             return {}
         self.wake()  # for what was finished meanwhile, should all these partitions be lost
         return {it: offset for it, offset in offsets.items() if it in finished and it.committed < offset}
-
-    def note_failed_sends(self, failed: FailedSends) -> None:
-        with self.lock:
-            if self.is_automatic and (self._in_hand or self._unconfirmed()):
-                self._failed_sends.add(failed)
 
     def _leave(self) -> None:
         self._has_ended = self.is_closing

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -60,12 +61,15 @@ if TYPE_CHECKING:
         key: str
         value: bytes
 
+    class Headers(Sequence[Header]):
+        def add(self, *, key: str, value: bytes | None = None) -> Header: ...
+
     class Record:
         """The message mq.v1.Record. A null key or value reads as b"", and `HasField` tells the two apart."""
 
         key: bytes
         value: bytes
-        headers: Sequence[Header]
+        headers: Headers
         timestamp: Any
         offset: int
 
@@ -164,18 +168,28 @@ def queue_headers(delay: float | None, ttl: float | None, priority: int | None) 
     return {name: round(number) for name, number in headers.items() if number is not None}
 
 
-def replace_headers(record: Any, numbers: Mapping[str, int]) -> None:
+def replace_headers(record: Any, values: Mapping[str, int | str | bytes | None]) -> None:
+    """None only removes a header."""
     for index in reversed(range(len(record.headers))):
-        if record.headers[index].key in numbers:
+        if record.headers[index].key in values:
             del record.headers[index]
-    for name, number in numbers.items():
-        record.headers.add(key=name, value=b"%d" % number)
+    for name, value in values.items():
+        if value is not None:
+            record.headers.add(key=name, value=value if isinstance(value, bytes) else str(value).encode())
+
+
+def _is_byte_buffer(data: Any) -> bool:
+    try:
+        with memoryview(data.getbuffer() if isinstance(data, io.BytesIO) else data) as view:
+            return view.itemsize == 1
+    except TypeError:
+        return False
 
 
 def as_records(records: Records, key: bytes | str | None = None) -> list[Record]:
     """`key` is for those that have none of their own."""
-    # A mapping counts as one value, and is refused. Iterating over it would store its keys.
-    is_one = isinstance(records, (Record, bytes, str, bytearray, memoryview, Mapping))
+    # A mapping or a buffer such as an mmap counts as one value, and is refused. Iterating over it would store its pieces.
+    is_one = isinstance(records, (Record, bytes, str, bytearray, memoryview, Mapping)) or _is_byte_buffer(records)
     items: Any = [records] if is_one else records
     key = as_bytes("key", key)
     made = [_with_key(it, key) if isinstance(it, Record) else Record(key=key, value=as_bytes("a value", it)) for it in items]

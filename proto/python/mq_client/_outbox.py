@@ -11,22 +11,24 @@ from __future__ import annotations
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from queue import SimpleQueue
 from typing import Any
-from weakref import WeakSet
 
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
-from ._background import Background, Steps, is_background_thread, running_of
+from ._background import Background, Steps, is_background_thread
 from ._backoff import Backoff
 from ._brokers import Brokers
-from ._deliveries import FailedSends, Outcome, Sent
+from ._deliveries import Outcome, Resolve, Sent
 from ._errors import Error, log
 from ._exit_status import note_failure
+from ._failures import FailedSend, Failures
+from ._hooks import HookedSend
 from ._lanes import Entry, Lane, PartitionLane, TopicLane
 from ._partitioner import partitions_of
+from ._senders import Caller, Owner
 
 _THREAD_COUNT_MAX = 16
 #: The memory of a buffered record and its future besides the data, in bytes.
@@ -35,8 +37,8 @@ _RECORD_OVERHEAD_BYTES = 400
 _DELIVERY_TIMEOUT_MAX = 600.0
 #: How long a partition may fail before its records without a key go elsewhere, in seconds. An election is shorter.
 _DIVERT_AFTER = 3.0
-#: How long a consumer waits for the producer's lock, in seconds. The thread that has it may be waiting for the consumer's.
-_LOCK_WAIT = 0.01
+#: The shortest time limit of an attempt, in seconds.
+_ATTEMPT_MIN = 0.01
 #: The reasons with which a partition refuses a producer id, mostly because it has forgotten an idle one.
 _STALE_IDENTITY_REASONS = {"UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE", "FENCED_EPOCH"}
 
@@ -48,7 +50,7 @@ class Outbox(Background):
         linger: float,
         buffer_bytes: int,
         delivery_timeout: float | None,
-        resolve: Callable[[list[Any], Outcome], None],
+        resolve: Resolve,
     ) -> None:
         self._delivery_timeout = owner.timeout if delivery_timeout is None else delivery_timeout
         if not 0 < self._delivery_timeout <= _DELIVERY_TIMEOUT_MAX:
@@ -65,9 +67,9 @@ class Outbox(Background):
         self._due: SimpleQueue[TopicLane | PartitionLane | None] = SimpleQueue()
         #: The records that were sent until this time do not linger.
         self._flushed_at = -math.inf
-        #: The first failure that `flush` has not raised yet, and the later ones that a consumer or worker still refers to.
-        self._failure: FailedSends | None = None
-        self._unreported: WeakSet[FailedSends] = WeakSet()
+        self._failures = Failures()
+        #: The hooks that wait for the outcome of a record, by its future.
+        self.hooked: dict[object, HookedSend] = {}
 
     def wake(self) -> None:
         self._due.put(None)
@@ -89,6 +91,9 @@ class Outbox(Background):
                 self._schedule(lane)
             self._room_bytes -= len(record) + _RECORD_OVERHEAD_BYTES
             lane.entries.append((now, record, key, partition, future))
+            if type(future._sender) is tuple:
+                for owner in future._sender:
+                    owner.add(self, future, now)
         return True
 
     def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
@@ -101,36 +106,50 @@ class Outbox(Background):
             raise TypeError(f"topic is {topic!r}; expected a str")
         return self._topics.setdefault(topic, TopicLane(topic))
 
-    def flush(self, timeout: float | None) -> Steps[None]:
+    def flush(self, timeout: float | None, owners: tuple[Owner, ...], caller: Caller | None) -> Steps[None]:
+        """Waits for the earlier records. A handler waits only for its own, so that other jobs' trouble does not delay it."""
         if is_background_thread():
             raise RuntimeError("a future's callback cannot wait for the producer, which waits for the callback")
         deadline = deadline_after(timeout)
         began = time.monotonic()
-        while not self.has_settled(began):
+
+        def is_waiting() -> bool:
+            if owners and caller is None:
+                return any(self in owner.awaited(began) for owner in owners)
+            return any(lane.entries and lane.entries[0][0] <= began for lane in self._active)
+
+        while is_waiting():
             if time.monotonic() >= deadline:
                 count = sum(len(lane.entries) for lane in self._active)
                 problem = f"{count} records are unconfirmed after {timeout} s; the producer keeps trying"
                 raise Error("DEADLINE_EXCEEDED", problem, may_pass=True, outcome_unknown=True)
+            self._end_linger(began)
             yield deadline
 
-        failure = self._failure
-        self._failure = None
-        while self._unreported:
-            self._unreported.pop().is_reported = True
-        if failure is not None:
-            raise failure.error
+    def raise_failure(self, owners: tuple[Owner, ...], caller: Caller | None) -> None:
+        """Raises the first unhandled failure of these senders, which thereby have handled all of theirs."""
+        senders: list[Owner | Caller] = [*owners] if caller is None else [caller, *owners]
+        selected = [failed for sender in senders for failed in sender.failures.select(lambda it: it.outbox() is self)]
+        for failed in selected:
+            failed.is_handled = True
+        if selected:
+            raise selected[0].error
 
-    def has_settled(self, sent_by: float, on_change: Callable[[], None] | None = None) -> bool | None:
-        if not self.lock.acquire(timeout=_LOCK_WAIT):
-            return None
-        try:
+        # Whoever flushes without having sent anything does so for others, such as the threads of a pool. They are still told.
+        if not senders and (error := self._failures.report(lambda it: not it.is_reported and not it.is_owned)) is not None:
+            raise error
+
+    def raise_at_close(self, owners: tuple[Owner, ...], caller: Caller | None) -> None:
+        """Raises one error for the closer's own failures, and for all those of which nobody has been told."""
+        error = self._failures.report(lambda it: not it.is_reported)
+        if error is not None:
+            self.raise_failure(owners, caller)
+            raise error
+
+    def hurry(self, sent_by: float) -> None:
+        """Ends the linger of the records that were sent until this time, because an acknowledgement waits for them."""
+        with self.lock:
             self._end_linger(sent_by)
-            is_waiting = any(lane.entries and lane.entries[0][0] <= sent_by for lane in self._active)
-            if is_waiting and on_change is not None:
-                self._waiters.add(on_change)
-            return not is_waiting
-        finally:
-            self.lock.release()
 
     def _end_linger(self, sent_by: float) -> None:
         if any(self._flushed_at < lane.entries[0][0] <= sent_by for lane in self._topics.values() if lane.entries):
@@ -188,7 +207,7 @@ class Outbox(Background):
         broker = self._brokers.current
         limit = lane.backoff.time_limit(self._delivery_timeout, len(self._brokers.addresses))
         try:
-            result = self._brokers.attempt(call, broker, max(min(limit, self._close_deadline - time.monotonic()), _LOCK_WAIT))
+            result = self._brokers.attempt(call, broker, max(min(limit, self._close_deadline - time.monotonic()), _ATTEMPT_MIN))
         except Error as error:
             self._brokers.note_failure(broker, error, lane.backoff)
             raise
@@ -324,22 +343,46 @@ class Outbox(Background):
         entries = lane.entries[:count]
         if not entries:
             return
-        if isinstance(outcome, Exception):
-            log.error("could not send %d records to %s: %s", count, lane.topic, outcome)
-        self._resolve([future for _, _, _, _, future in entries], outcome)
+        futures = [future for _, _, _, _, future in entries]
+        error = outcome if isinstance(outcome, Exception) else None
+        if error is not None:
+            log.error("could not send %d records to %s: %s", count, lane.topic, error)
+            for sent_at, _, _, _, future in entries:
+                self._note_failure(future, sent_at, error)
 
-        failed = None
-        if isinstance(outcome, Exception):
-            failed = FailedSends(outcome, [(sent_at, future) for sent_at, _, _, _, future in entries])
-            note_failure(failed)
-            for background in running_of(self.owner):
-                background.note_failed_sends(failed)
+        for future in futures if self.hooked else ():
+            if (hooked := self.hooked.pop(future, None)) is not None:
+                hooked.end(error)
+        self._resolve(futures, outcome, partial(self._release_owners, futures))
 
         freed_bytes = sum(len(record) for _, record, _, _, _ in entries) + count * _RECORD_OVERHEAD_BYTES
         with self.lock:
             del lane.entries[:count]
             self._room_bytes += freed_bytes
-            if failed is not None:
-                self._failure = self._failure or failed
-                self._unreported.add(failed)
             self.notify()
+
+    def _note_failure(self, future: Any, sent_at: float, error: Exception) -> None:
+        is_owned = type(future._sender) is tuple
+        senders = future._sender if is_owned else [future._sender]
+        failed = FailedSend(error, sent_at, future, self, senders, is_owned)
+        future._failed = failed
+
+        note_failure(failed)
+        self._failures.add(failed)
+        for sender in senders:
+            sender.failures.add(failed)
+
+    def _release_owners(self, futures: list[Any]) -> None:
+        owned = [future for future in futures if type(future._sender) is tuple]
+        if not owned:
+            return
+
+        woken = set()
+        with self.lock:
+            for future in owned:
+                for owner in future._sender:
+                    owner.remove(self, future)
+                    woken.add(owner.wake)
+            self.notify()
+        for wake in woken:
+            wake()

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import dataclasses
 import math
-from collections.abc import Iterable, Mapping
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
+from functools import partial
 from typing import Any, NamedTuple
 
 from . import _calls
@@ -17,7 +20,9 @@ from ._batches import BatchMember
 from ._brokers import Brokers
 from ._errors import Error
 from ._fetched import Partition
-from ._messages import Batch, Records, Stored, message
+from ._messages import Batch, Records, message
+from ._record_errors import add_place
+from ._senders import begin_handling
 
 #: The size of results to aim for, until a broker refuses less than twice as much.
 _RESULTS_BYTES_MAX = 4 << 20
@@ -26,7 +31,7 @@ _RESULTS_BYTES_MAX = 4 << 20
 class _Results(NamedTuple):
     partition: Partition
     batch: Batch
-    call: _calls.Call[Stored]
+    call: _calls.Write
 
 
 class Processor(BatchMember):
@@ -56,22 +61,61 @@ class Processor(BatchMember):
         commit.offsets.add(topic_partition=partition.named, next_offset=batch.next_offset)
         return dataclasses.replace(batch, commit=commit)
 
-    def store(self, batch: Batch, writes: Mapping[str, Records]) -> Steps[None]:
-        """Encodes at once, outside the lock, since `writes` may hold generators of the program."""
-        return self._submit(batch, _calls.atomic(writes, batch.commit, None))
+    @contextmanager
+    def handling(self, batch: Batch) -> Iterator[None]:
+        """The context of the program's handler."""
+        self.begin(begin_handling(self), [batch])
+        failure = None
+        try:
+            with self.hooked(batch) if batch.records else nullcontext():
+                try:
+                    yield
+                except BaseException as error:
+                    failure = error
+                    add_place(error, batch)
+                    raise
+        finally:
+            self._handling = None
+        if failure is not None:  # the hook has suppressed the error, but there are no results to store
+            raise failure
 
-    def _submit(self, batch: Batch, call: _calls.Call[Stored]) -> Steps[None]:
+    def encode(self, batch: Batch, writes: Mapping[str, Records]) -> _calls.Write:
+        """Called outside the lock, since `writes` may hold generators of the program."""
+        return _calls.atomic(writes, batch.commit, None, self.owner.send_hook)
+
+    def store(self, batch: Batch, call: _calls.Write) -> Steps[None]:
         results = _Results(self._in_hand.pop(), batch, call)
         if results.partition.is_lost:
             self._timed_count = 0  # the size was just reduced, and must not grow again before it is tried
         self._end_timing()
         self._fit(results)
 
-        while self._storing is not None and not self.is_closing:
+        try:
+            yield from self._until_own_sends_are_stored()
+            while self._storing is not None and not self.is_closing:
+                yield math.inf
+            if not results.partition.is_lost and not self.is_closing:
+                self._storing = results
+                self.notify()
+        finally:
+            if self._storing is not results:
+                dropped = Error("CANCELLED", "the results were not stored, and their input is delivered again")
+                self._defer_from_program(partial(call.hooked.end, dropped))
+
+    def _until_own_sends_are_stored(self) -> Steps[None]:
+        """Waits for the records that the handler has given to a producer instead of returning them."""
+        ended_at = time.monotonic()
+        for outbox in self._owner.awaited(ended_at):
+            self._defer_from_program(partial(outbox.hurry, ended_at))
+        while self._owner.awaited(ended_at) and not self.is_closing:
             yield math.inf
-        if not results.partition.is_lost and not self.is_closing:
-            self._storing = results
-            self.notify()
+
+        if (error := self._owner.claim_error(ended_at)) is not None:
+            self.fail(error)
+
+    def _defer_from_program(self, action: Callable[[], object]) -> None:
+        self._deferred.append(action)
+        self.wake()
 
     def _fit(self, results: _Results) -> None:
         if results.batch.records:
@@ -94,6 +138,7 @@ class Processor(BatchMember):
                 self._brokers.call(results.call)
             except Exception as error:  # noqa: BLE001 - `process` raises what the member cannot overcome
                 failure = error
+            results.call.hooked.end(failure)
 
             with self.lock:
                 self._storing = None
@@ -109,7 +154,8 @@ class Processor(BatchMember):
         if not isinstance(failure, Error):
             self.fail(failure)
             return
-        if failure.reason == "BATCH_TOO_LARGE" and len(results.batch.records) > 1:
+        # The second reason is that of results which need too many batches in one partition.
+        if failure.reason in ("BATCH_TOO_LARGE", "INVALID_REQUEST") and len(results.batch.records) > 1:
             self._results_bytes_max = min(self._results_bytes_max, len(results.call.request) // 2)
             self._fit(results)
         elif not failure.may_pass and failure.reason not in ("FENCED_EPOCH", "UNKNOWN_MEMBER"):

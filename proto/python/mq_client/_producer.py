@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import copy
-from collections.abc import Iterable, Mapping
+from collections.abc import Coroutine, Iterable, Mapping
 from concurrent.futures import Future
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Union
 
-from ._deliveries import AsyncDelivery, Delivery, Sent
+from ._background import Steps
+from ._deliveries import AsyncDelivery, Delivery, Sender, Sent
+from ._hooks import HookedSend
 from ._messages import Record, Sendable, as_bytes, as_records, message, queue_headers, replace_headers
 from ._outbox import Outbox
+from ._senders import Caller, Owner, binds_caller, current_owners, current_sender, flushing_caller
 
 if TYPE_CHECKING:
     from ._messages import Header
@@ -49,27 +52,44 @@ class Producer:
         record, key = _encode(value, key, headers, partition)
         if delay is not None or ttl is not None or priority is not None:
             record = _with_headers(record, queue_headers(delay, ttl, priority))
-        future = Delivery(self._outbox.lock)
-        if not self._outbox.try_add(topic, record, key, partition, future):
-            self._outbox.run(self._outbox.add(topic, record, key, partition, future))
+        outbox = self._outbox
+        future = Delivery(outbox.lock, current_sender())
+        if outbox.owner.send_hook is not None:
+            record, key = _apply_hook(outbox, topic, record, future)
+
+        try:
+            if not outbox.try_add(topic, record, key, partition, future):
+                outbox.run(outbox.add(topic, record, key, partition, future))
+        except BaseException as error:
+            _end_hook(outbox, future, error)
+            raise
         return future
 
     def flush(self, timeout: float | None = None) -> None:
-        """Waits for the records that were sent before. Raises the first failure since the last flush."""
-        self._outbox.run(self._outbox.flush(timeout))
+        """Waits for the records that were sent before, or in a handler for its own.
+
+        Raises the first unhandled failure among the records of this thread or handler. If that has never sent any, the
+        records of all threads count.
+        """
+        owners = current_owners()
+        caller = flushing_caller()
+        self._outbox.run(self._outbox.flush(timeout, owners, caller))
+        self._outbox.raise_failure(owners, caller)
 
     def close(self) -> None:
-        """Flushes, for up to the delivery timeout, and closes the producer."""
+        """Flushes, for up to the delivery timeout, and closes the producer. Raises any failure of which nobody was told."""
         self._outbox.close()
-        self.flush(0)
+        self._outbox.run(self._outbox.flush(0, (), None))
+        self._outbox.raise_at_close(current_owners(), flushing_caller())
 
     def __enter__(self) -> Producer:  # noqa: PYI034 - Python 3.9 has no Self
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._outbox.close()
-        if kind is None:  # failures are logged, and must not replace the program's own exception
-            self.flush(0)
+        if kind is None:
+            self.close()
+        else:  # failures are logged, and must not replace the program's own exception
+            self._outbox.close()
 
     def __del__(self) -> None:
         self._outbox.begin_close()
@@ -88,7 +108,8 @@ class AsyncProducer:
         """Keeps the sends that wait in their order. Python 3.9 needs the running loop to create a lock."""
         return asyncio.Lock()
 
-    async def send(
+    @binds_caller
+    def send(
         self,
         topic: str,
         value: Sendable | None,
@@ -99,43 +120,65 @@ class AsyncProducer:
         delay: float | None = None,
         ttl: float | None = None,
         priority: int | None = None,
-    ) -> asyncio.Future[Sent]:
+    ) -> Coroutine[Any, Any, asyncio.Future[Sent]]:
         record, key = _encode(value, key, headers, partition)
         if delay is not None or ttl is not None or priority is not None:
             record = _with_headers(record, queue_headers(delay, ttl, priority))
+        return self._send(topic, record, key, partition, current_sender())
+
+    async def _send(self, topic: str, record: bytes, key: bytes | None, partition: int | None, sender: Sender) -> AsyncDelivery:
+        outbox = self._outbox
+        future = AsyncDelivery()
+        future._sender = sender
+        if outbox.owner.send_hook is not None:
+            record, key = _apply_hook(outbox, topic, record, future)
+
         self._send_count += 1
         is_turn_over = self._send_count % _SENDS_PER_TURN == 0
-        future: asyncio.Future[Sent] = AsyncDelivery()
-        if not is_turn_over and not self._waiting_count and self._outbox.try_add(topic, record, key, partition, future):
-            return future
+        try:
+            if is_turn_over or self._waiting_count or not outbox.try_add(topic, record, key, partition, future):
+                await self._add_in_line(outbox.add(topic, record, key, partition, future), is_turn_over)
+        except BaseException as error:
+            _end_hook(outbox, future, error)
+            raise
+        return future
 
+    async def _add_in_line(self, adding: Steps[None], is_turn_over: bool) -> None:
         self._waiting_count += 1
         try:
             async with self._line:
                 if is_turn_over:
                     await asyncio.sleep(0)
-                await self._outbox.run_async(self._outbox.add(topic, record, key, partition, future))
+                await self._outbox.run_async(adding)
         finally:
             self._waiting_count -= 1
-        return future
 
-    async def flush(self, timeout: float | None = None) -> None:
-        try:
-            await self._outbox.run_async(self._outbox.flush(timeout))
-        finally:
-            await asyncio.sleep(0)  # the last futures may still wait for the loop to resolve them
+    @binds_caller
+    def flush(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
+        return self._flush(timeout, current_owners(), flushing_caller())
+
+    async def _flush(self, timeout: float | None, owners: tuple[Owner, ...], caller: Caller | None) -> None:
+        await self._wait(timeout, owners, caller)
+        self._outbox.raise_failure(owners, caller)
+
+    async def _wait(self, timeout: float | None, owners: tuple[Owner, ...], caller: Caller | None) -> None:
+        await self._outbox.run_async(self._outbox.flush(timeout, owners, caller))
+        await asyncio.sleep(0)  # the last futures may still wait for the loop to resolve them
+        await asyncio.sleep(0)  # their callbacks run a turn later, and may handle a failure
 
     async def close(self) -> None:
         await self._outbox.close_async()
-        await self.flush(0)
+        await self._wait(0, (), None)
+        self._outbox.raise_at_close(current_owners(), flushing_caller())
 
     async def __aenter__(self) -> AsyncProducer:  # noqa: PYI034 - Python 3.9 has no Self
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._outbox.close_async()
         if kind is None:
-            await self.flush(0)
+            await self.close()
+        else:
+            await self._outbox.close_async()
 
     def __del__(self) -> None:
         self._outbox.begin_close()
@@ -157,6 +200,23 @@ def _with_headers(encoded: bytes, numbers: Mapping[str, int]) -> bytes:
     record.MergeFromString(encoded)
     replace_headers(record, numbers)
     return record.SerializeToString()
+
+
+def _apply_hook(outbox: Outbox, topic: str, encoded: bytes, future: object) -> tuple[bytes, bytes | None]:
+    """The encoded record and its key, as the send hook has left them."""
+    record = Record()
+    record.MergeFromString(encoded)
+    hooked = HookedSend(outbox.owner.send_hook)
+    hooked.add(topic, [record])
+
+    outbox.hooked[future] = hooked
+    return record.SerializeToString(), record.key if record.HasField("key") else None
+
+
+def _end_hook(outbox: Outbox, future: object, error: BaseException) -> None:
+    """Tells the send hook of a record that was not buffered."""
+    if (hooked := outbox.hooked.pop(future, None)) is not None:
+        hooked.end(error)
 
 
 def _encode(

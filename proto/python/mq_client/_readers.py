@@ -6,19 +6,23 @@ the only sign of a `break` out of `for item in client.consume(...)`.
 
 from __future__ import annotations
 
+import inspect
 import time
-from collections.abc import AsyncGenerator, Generator
+from collections.abc import AsyncGenerator, Coroutine, Generator
 from typing import Any, Generic, TypeVar
 
+from ._background import Steps
+from ._senders import Handling, begin_handling, current_handling
 from ._session import Item, Session
 
-Self = TypeVar("Self", bound="_Stoppable[Any]")
+T = TypeVar("T")
+Self = TypeVar("Self", bound="Stoppable[Any]")
 
 #: How long a task may iterate over buffered items before other tasks get a turn, in seconds.
 _TURN_MAX = 0.005
 
 
-class _Stoppable(Generic[Item]):
+class Stoppable(Generic[Item]):
     def __init__(self, session: Session[Item]) -> None:
         self._session = session
         #: Whether the end of the loop closes the reader. If not, the program may still have something to acknowledge.
@@ -36,23 +40,72 @@ class _Stoppable(Generic[Item]):
         """Whether `stop` or `close` was called."""
         return self._session.has_stopped_cleanly
 
+    def _begin_read(self) -> Handling:
+        """Ends the loop's previous handler, and begins the next one in the caller's context."""
+        if self._session.owner.handler_hook is not None:
+            self._exit_hook(None)
+        return begin_handling(self._session)
 
-class Reader(_Stoppable[Item], Generator[Item, None, None]):
-    def __next__(self) -> Item:
-        session = self._session
+    def _enter_hook(self, handling: Handling, item: Item) -> None:
+        hook = self._session.hooked(item)
         try:
-            item = session.next_now() or session.run(session.read(session.take_one))
+            hook.__enter__()
+        except BaseException:
+            self._session.begin_close()  # the next read would finish an item that the program has never seen
+            raise
+        handling.hook = hook
+
+    def _exit_hook(self, error: BaseException | None) -> None:
+        handling = current_handling(self._session)
+        if handling is not None and (hook := handling.hook) is not None:
+            handling.hook = None
+            if error is None:
+                hook.__exit__(None, None, None)
+            else:
+                hook.__exit__(type(error), error, error.__traceback__)
+
+    def _leave_loop(self, error: BaseException | None) -> None:
+        """Notes the exception with which the program leaves the `with` block."""
+
+
+class Reader(Stoppable[Item], Generator[Item, None, None]):
+    def __next__(self) -> Item:
+        try:
+            handling = self._begin_read()
+            item = self._next(handling)
             if item is None:
                 raise StopIteration
+            if self._session.owner.handler_hook is not None:
+                self._enter_hook(handling, item)
         except BaseException:
             if self._closes_itself:
                 self.close()
             raise
         return item
 
+    def _next(self, handling: Handling) -> Item | None:
+        session = self._session
+        item = session.next_now() or session.run(session.read(session.take_one))
+        if item is not None:
+            session.begin(handling, (item,))
+        return item
+
+    def _poll(self, steps: Steps[list[T]]) -> list[T]:
+        handling = self._begin_read()
+        items = self._session.run(steps)
+        self._session.begin(handling, tuple(items))
+        return items
+
     def close(self) -> None:
         """Waits until the commits and acknowledgements that were made are stored. Unfinished work is delivered again."""
-        self._session.close()
+        self._close(None)
+
+    def _close(self, error: BaseException | None) -> None:
+        try:
+            self._leave_loop(error)
+            self._exit_hook(error)
+        finally:
+            self._session.close()
 
     def send(self, value: None) -> Item:
         return next(self)
@@ -65,27 +118,27 @@ class Reader(_Stoppable[Item], Generator[Item, None, None]):
         self._closes_itself = False
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        self._close(error)
 
     def __del__(self) -> None:
         self.close()
 
 
-class AsyncReader(_Stoppable[Item], AsyncGenerator[Item, None]):
+class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
     _turn_ends_at = 0.0
 
-    async def __anext__(self) -> Item:
-        session = self._session
+    def __anext__(self) -> Coroutine[Any, Any, Item]:
+        # Under `wait_for`, the coroutine may run in another task than the body of the loop.
+        return self._next_in_loop(self._begin_read())
+
+    async def _next_in_loop(self, handling: Handling) -> Item:
         try:
-            is_turn_over = time.monotonic() >= self._turn_ends_at
-            item = None if is_turn_over else session.next_now()
-            if item is None:
-                item = await session.run_async(session.read(session.take_one, pauses=is_turn_over))
-            if is_turn_over:
-                self._turn_ends_at = time.monotonic() + _TURN_MAX
+            item = await self._next(handling)
             if item is None:
                 raise StopAsyncIteration
+            if self._session.owner.handler_hook is not None:
+                self._enter_hook(handling, item)
         except GeneratorExit:  # the coroutine is being finalized, and may await nothing
             raise
         except BaseException:
@@ -94,9 +147,33 @@ class AsyncReader(_Stoppable[Item], AsyncGenerator[Item, None]):
             raise
         return item
 
+    async def _next(self, handling: Handling) -> Item | None:
+        session = self._session
+        is_turn_over = time.monotonic() >= self._turn_ends_at
+        item = None if is_turn_over else session.next_now()
+        if item is None:
+            item = await session.run_async(session.read(session.take_one, pauses=is_turn_over))
+        if is_turn_over:
+            self._turn_ends_at = time.monotonic() + _TURN_MAX
+        if item is not None:
+            session.begin(handling, (item,))
+        return item
+
+    async def _poll(self, handling: Handling, steps: Steps[list[T]]) -> list[T]:
+        items = await self._session.run_async(steps)
+        self._session.begin(handling, tuple(items))
+        return items
+
     async def close(self) -> None:
         """Waits until the commits and acknowledgements that were made are stored. Unfinished work is delivered again."""
-        await self._session.close_async()
+        await self._close(None)
+
+    async def _close(self, error: BaseException | None) -> None:
+        try:
+            self._leave_loop(error)
+            self._exit_hook(error)
+        finally:
+            await self._session.close_async()
 
     async def aclose(self) -> None:
         await self.close()
@@ -112,8 +189,15 @@ class AsyncReader(_Stoppable[Item], AsyncGenerator[Item, None]):
         self._closes_itself = False
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
+        await self._close(error)
 
     def __del__(self) -> None:
         self._session.begin_close()  # waiting would block the event loop
+        self._exit_hook(None)
+
+
+def refuse_unstarted(result: object) -> None:
+    """Raises if a blocking handler has returned its work instead of doing it."""
+    if result is not None and (inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result)):
+        raise TypeError(f"the handler returned {result!r} instead of running; for coroutines, use AsyncClient")

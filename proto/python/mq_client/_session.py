@@ -6,17 +6,19 @@ import logging
 import math
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any, Generic, TypeVar
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from ._background import Background, Steps, running_of
+from ._background import Background, Steps
 from ._backoff import jittered
 from ._brokers import Brokers
 from ._errors import Error, log
+from ._senders import Handling, Owner
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -26,8 +28,7 @@ RETRY_PAUSE = 0.05
 _RECONNECT_PAUSE_MAX = 1.0
 #: The most that the pauses add up to until each broker was tried, in seconds. A worker's session waits for only 10 s.
 _RECONNECT_ROUND_MAX = 3.0
-#: The pause before a commit asks again about the records of a producer that was too busy to answer, in seconds.
-_BUSY_PRODUCER_PAUSE = 0.002
+_NO_HOOK = nullcontext()
 
 
 class Session(Background, Generic[Item]):
@@ -50,19 +51,30 @@ class Session(Background, Generic[Item]):
         self._events: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         #: The requests of the stream; None: there is no stream.
         self._requests: SimpleQueue[Any] | None = None
+        #: The call of the stream; None: it has not begun.
+        self._call: Any = None
         #: Whether the broker has answered on the stream, and the stream is not half-closed.
         self._is_open = False
         self._is_half_closed = False
         self._connect_at = 0.0
         self._reconnect_pause = RETRY_PAUSE
         self._alarm = math.inf
-        self._unlogged: deque[tuple[int, str]] = deque()
+        #: What to do once the lock is released.
+        self._deferred: deque[Callable[[], object]] = deque()
 
     def finish(self) -> None:
         """Notes that the program has finished everything that it was handed."""
         raise NotImplementedError
 
     def take_one(self) -> Item | None:
+        raise NotImplementedError
+
+    def begin(self, handling: Handling, items: Sequence[Any]) -> None:
+        """Notes that a handler has got these items."""
+        raise NotImplementedError
+
+    def owner_of_sends(self, handling: Handling) -> Owner | None:
+        """Who answers for a send that is made in this handler's context. None: the handler has ended."""
         raise NotImplementedError
 
     def _first_request(self) -> Any:
@@ -75,6 +87,9 @@ class Session(Background, Generic[Item]):
     def _send_due(self) -> None:
         """Sends what the state calls for. Called after each event while the stream is open."""
         raise NotImplementedError
+
+    def _check_timers(self) -> None:
+        """Called after each event, whether there is a stream or not."""
 
     def _disconnected(self, error: Error | None) -> None:
         """Forgets the state of a stream. Raises an error that another stream would not overcome."""
@@ -99,6 +114,11 @@ class Session(Background, Generic[Item]):
 
     def wake(self) -> None:
         self._events.put(None)
+
+    def hooked(self, item: object) -> AbstractContextManager[object]:
+        """The context in which a handler processes an item."""
+        hook = self.owner.handler_hook
+        return _NO_HOOK if hook is None else hook(item)
 
     def fail(self, failure: BaseException) -> None:
         if self._failure is None:
@@ -164,7 +184,7 @@ class Session(Background, Generic[Item]):
     def _serve(self) -> None:
         event = None
         while self._turn(event):
-            self._write_log()
+            self._run_deferred()
             try:
                 event = self._events.get(timeout=None if self._alarm == math.inf else max(self._alarm - time.monotonic(), 0))
             except Empty:
@@ -176,16 +196,16 @@ class Session(Background, Generic[Item]):
             if unconfirmed := self._unconfirmed():
                 self._log(f"closing although {unconfirmed} are unconfirmed; their records may be delivered again")
             self.notify()
-        self._write_log()
+        self._run_deferred()
         self._brokers.disconnect()
 
     def _log(self, text: str, level: int = logging.WARNING) -> None:
         """Logs after the lock is released. A signal handler that wants the lock may have interrupted a log handler."""
-        self._unlogged.append((level, text))
+        self._deferred.append(partial(log.log, level, text))
 
-    def _write_log(self) -> None:
-        while self._unlogged:
-            log.log(*self._unlogged.popleft())
+    def _run_deferred(self) -> None:
+        while self._deferred:
+            self._deferred.popleft()()
 
     def _turn(self, event: Callable[[], None] | None) -> bool:
         """Returns whether the session continues."""
@@ -202,6 +222,7 @@ class Session(Background, Generic[Item]):
                 return is_first
 
     def _advance(self) -> bool:
+        self._check_timers()
         if self._is_due(self._close_deadline):
             return False
         if self._is_open:
@@ -223,15 +244,15 @@ class Session(Background, Generic[Item]):
         self._alarm = min(self._alarm, at)
         return False
 
-    def _are_sends_settled(self, sent_by: float) -> bool:
-        """Whether the client's producers have the results of the records that they were given until this time.
+    def _are_sends_settled(self, owner: Owner, sent_by: float) -> bool:
+        """Whether the records that a handler has sent until this time have their results. If not, `owner` is woken later.
 
         A program may send its results without waiting. If their input were committed first, a crash would lose both.
         """
-        answers = [background.has_settled(sent_by, self.wake) for background in running_of(self.owner)]
-        if None in answers:
-            self._alarm = min(self._alarm, time.monotonic() + _BUSY_PRODUCER_PAUSE)
-        return all(answers)
+        awaited = owner.awaited(sent_by)
+        for outbox in awaited:
+            self._deferred.append(partial(outbox.hurry, sent_by))
+        return not awaited
 
     def _send(self, request: Any) -> None:
         assert self._requests is not None and not self._is_half_closed
@@ -256,7 +277,9 @@ class Session(Background, Generic[Item]):
         error = None
         try:
             method = self._brokers.method(broker, self.METHOD, is_stream=True)
-            for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), *self._headers()]):
+            call = method(iter(requests.get, None), metadata=[*self._brokers.metadata(), *self._headers()])
+            self._events.put(partial(self._began, call))
+            for response in call:
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:
             error = self._failed(broker, status)
@@ -265,6 +288,9 @@ class Session(Background, Generic[Item]):
         except Exception as failure:  # noqa: BLE001 - the program gets the error from its next read
             self._events.put(partial(self.fail, failure))
         self._events.put(partial(self._ended, broker, error))
+
+    def _began(self, call: Any) -> None:
+        self._call = call
 
     def _received(self, response: Any) -> None:
         if not self._is_half_closed:
@@ -275,6 +301,7 @@ class Session(Background, Generic[Item]):
     def _ended(self, broker: str, error: Error | None) -> None:
         self._half_close()
         self._requests = None
+        self._call = None
         self._is_half_closed = False
         self._connect_at = time.monotonic() + jittered(self._reconnect_pause)
         pause_max = min(_RECONNECT_PAUSE_MAX, _RECONNECT_ROUND_MAX / len(self._brokers.addresses))

@@ -3,29 +3,51 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
 import math
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from queue import SimpleQueue
+from typing import Any
 
-from ._background import Steps
+from ._background import Steps, in_running_loop
 from ._deliveries import Delivery
 from ._errors import log
-from ._jobs import ABANDON, ACCEPT, Decision, Job, Jobs
-from ._readers import AsyncReader, Reader
+from ._job import ABANDON, ACCEPT, RETURN, Decision, Job, Signal
+from ._jobs import Jobs, is_excused
+from ._readers import AsyncReader, Reader, Stoppable, refuse_unstarted
+from ._senders import begin_only_handling, binds_caller
+
+_TIMED_OUT = Decision("RELEASE", reason="the hold time has passed")
 
 
-class Worker(Reader[Job]):
-    """A worker on a queue, which connects at its first read."""
+class _Worker(Stoppable[Job]):
+    """What the two kinds of worker share."""
 
     _session: Jobs
 
+    def stop(self, timeout: float | None = None) -> None:
+        """Hands out nothing more, and ends a read that waits. Safe in a signal handler, and from any thread.
+
+        Jobs that are still unsettled after `timeout` seconds are signalled, and are returned without counting an attempt.
+        `run` then no longer waits for their handlers.
+        """
+        self._session.stop_within(timeout)
+
+    def _leave_loop(self, error: BaseException | None) -> None:
+        if isinstance(error, Exception):
+            self._session.note_interruption(error)
+
+
+class Worker(_Worker, Reader[Job]):
+    """A worker on a queue, which connects at its first read."""
+
     def poll(self, max_records: int = 1, timeout: float | None = 1.0) -> list[Job]:
         """Up to `max_records` jobs. Waits up to `timeout` seconds for the first, and returns nothing after `stop`."""
-        return self._session.run(self._session.poll(max_records, timeout, pauses=False))
+        return self._poll(self._session.poll(max_records, timeout, pauses=False))
 
     def commit(self) -> None:
         """Returns when all decisions are durable. With `auto_accept=True`, first accepts the jobs that were handed out.
@@ -46,14 +68,23 @@ class Worker(Reader[Job]):
         handlers = _Handlers(self._session, concurrency)
         started: SimpleQueue[Job | None] = SimpleQueue()
 
+        context = contextvars.copy_context()
+
+        def handle(job: Job) -> None:
+            if not handlers.begin(job):
+                return
+            with handlers.running(job), self._session.hooked(job):
+                result = handler(job)
+                try:
+                    refuse_unstarted(result)
+                except TypeError as misuse:
+                    handlers.abort(job, misuse)
+                if handlers.accepts and isinstance(result, Future) and not isinstance(result, Delivery):
+                    result.result()  # the acknowledgement itself waits for a Delivery
+
         def serve() -> None:
             while (job := started.get()) is not None:
-                with handlers.running(job):
-                    result = handler(job)
-                    if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-                        handlers.abort(job, TypeError(f"the handler returned {result!r} instead of running the job"))
-                    elif handlers.accepts and isinstance(result, Future) and not isinstance(result, Delivery):
-                        result.result()  # the acknowledgement itself waits for a Delivery
+                context.copy().run(handle, job)  # a job must not see the context variables of the thread's previous one
 
         try:
             for _ in range(concurrency):
@@ -67,24 +98,31 @@ class Worker(Reader[Job]):
             self.close()
 
 
-class AsyncWorker(AsyncReader[Job]):
+class AsyncWorker(_Worker, AsyncReader[Job]):
     """The same as `Worker`, for asyncio."""
 
-    _session: Jobs
-
-    async def poll(self, max_records: int = 1, timeout: float | None = 1.0) -> list[Job]:
-        return await self._session.run_async(self._session.poll(max_records, timeout, pauses=True))
+    @binds_caller
+    def poll(self, max_records: int = 1, timeout: float | None = 1.0) -> Coroutine[Any, Any, list[Job]]:
+        return self._poll(self._begin_read(), self._session.poll(max_records, timeout, pauses=True))
 
     async def commit(self) -> None:
         await self._session.run_async(self._session.commit())
 
     async def run(self, handler: Callable[[Job], Awaitable[object]], *, concurrency: int = 1) -> None:
-        """Runs each job in a task. Cancelling this call cancels those tasks, and their jobs are delivered again."""
+        """Runs each job in a task, which is cancelled when its job is signalled; `job.signal` says why.
+
+        Cancelling this call cancels those tasks, and their jobs are delivered again.
+        """
         handlers = _Handlers(self._session, concurrency)
-        tasks: set[asyncio.Task[None]] = set()
+        tasks: dict[asyncio.Task[None], Job] = {}
 
         async def serve(job: Job) -> None:
-            with handlers.running(job):
+            task = asyncio.current_task()
+            assert task is not None
+            job._listeners += (in_running_loop(task.cancel),)
+            if not handlers.begin(job):
+                return
+            with handlers.running(job), self._session.hooked(job):
                 result = handler(job)
                 if inspect.isawaitable(result):
                     await result
@@ -94,15 +132,17 @@ class AsyncWorker(AsyncReader[Job]):
         try:
             while (job := await self._session.run_async(handlers.next_job())) is not None:
                 task = asyncio.create_task(serve(job))
-                tasks.add(task)
-                task.add_done_callback(tasks.discard)
+                tasks[task] = job
+                task.add_done_callback(tasks.pop)
         finally:
             self.stop()
             handlers.accepts = False  # a handler may catch its cancellation, and return
-            for task in tasks:
-                task.cancel()
+            for task, job in tasks.items():
+                if job.signal is not Signal.STOPPING:  # a second cancellation would interrupt the handler's cleanup
+                    task.cancel()
             try:
-                await asyncio.gather(*tasks, return_exceptions=True)
+                if tasks:
+                    await asyncio.wait(tasks, timeout=self._session.time_to_stop_deadline())
             finally:
                 await self.close()
 
@@ -115,40 +155,54 @@ class _Handlers:
         jobs.use_handlers(concurrency)
         self._jobs = jobs
         self._concurrency = concurrency
-        self._count = 0
 
     def next_job(self) -> Steps[Job | None]:
-        """None: the worker has stopped, and the handlers have returned."""
-        job = yield from self._jobs.read(lambda: self._jobs.take_one() if self._count < self._concurrency else None)
+        """None: the worker has stopped, and the handlers have returned or were given up."""
+        jobs = self._jobs
+        job = yield from jobs.read(lambda: jobs.take_one() if len(jobs.handled) < self._concurrency else None)
         if job is not None:
-            self._count += 1
+            jobs.handled.add(job)
             return job
 
-        while self._count and not self._jobs.is_closing:
+        while jobs.handled and not jobs.is_closing and not jobs.has_given_up:
             yield math.inf
-        self._jobs.raise_failure()
+        jobs.raise_failure()
         return None
+
+    def begin(self, job: Job) -> bool:
+        """Called in the handler's own context. False: the job was signalled before it could begin, and is given back."""
+        if job.signal is None:
+            self._jobs.begin(begin_only_handling(self._jobs), (job,))
+            return True
+        self._jobs.decide_by_default(job, RETURN)
+        self._end(job)
+        return False
 
     @contextmanager
     def running(self, job: Job) -> Iterator[None]:
         try:
             yield
-        except Exception:  # noqa: BLE001 - one job must not end the worker
-            log.exception("the handler has failed on attempt %d of %s", job.attempt, job)
-            self._jobs.decide_by_default(job, Decision("RELEASE"))
-        except (asyncio.CancelledError, GeneratorExit):
-            self._jobs.decide_by_default(job, ABANDON)
+        except Exception as error:  # noqa: BLE001 - one job must not end the worker
+            if not is_excused(job):
+                log.exception("the handler has failed on attempt %d of %s", job.attempt, job)
+            self._jobs.decide_by_default(job, Decision.after(error))
+        except (asyncio.CancelledError, GeneratorExit) as error:
+            is_timed_out = job.signal is Signal.TIMED_OUT
+            self._jobs.decide_by_default(job, _TIMED_OUT if is_timed_out else Decision.after(error, ABANDON.delay_ms))
         except BaseException as failure:  # noqa: BLE001 - `run` raises it; SystemExit would end only this thread
             self.abort(job, failure)
         else:
             if self.accepts:
                 self._jobs.decide_by_default(job, ACCEPT)
         finally:
-            with self._jobs.lock:
-                self._count -= 1
-                self._jobs.notify()
+            self._end(job)
+
+    def _end(self, job: Job) -> None:
+        with self._jobs.lock:
+            self._jobs.handled.discard(job)
+            self._jobs.notify()
 
     def abort(self, job: Job, failure: BaseException) -> None:
         with self._jobs.lock:
-            self._jobs.decide_by_default(job, ABANDON)
+            self._jobs.decide_by_default(job, Decision.after(failure, ABANDON.delay_ms))
             self._jobs.fail(failure)

@@ -20,7 +20,7 @@ _ANY_PORT = "127.0.0.1:0"
 
 
 class Broker:
-    """Runs `mqd` on free loopback ports and a temporary directory, until it is closed.
+    """Runs `mqd` on free loopback ports and a temporary directory, until it is closed or this process ends.
 
     The `program` is by default that in the variable MQD, or `mqd` on the PATH. `configs` are broker settings, such as
     {"groups.session_timeout": "3s"}.
@@ -35,6 +35,8 @@ class Broker:
 
         # Inherited settings could make the broker join a real cluster, or write to a real object store.
         self._environment = {key: value for key, value in os.environ.items() if not key.startswith("MQ_")}
+        # The broker's input is a pipe, which ends with this process, even if that is killed.
+        self._environment["MQ_EXIT_WITH_STDIN"] = "1"
         for key, value in (configs or {}).items():
             self._environment["MQ__" + key.upper().replace(".", "__")] = value
 
@@ -46,13 +48,13 @@ class Broker:
     def restart(self) -> None:
         """Stops the broker cleanly, and starts it with the same data and address."""
         self._process.terminate()
-        self._process.wait(_WAIT_MAX)
+        self._wait_for_exit()
         self._start()
 
     def close(self) -> None:
         """Ends the broker, and deletes its data."""
         self._process.kill()
-        self._process.wait(_WAIT_MAX)
+        self._wait_for_exit()
         self._directory.cleanup()
 
     def __enter__(self) -> Broker:  # noqa: PYI034 - Python 3.9 has no Self
@@ -61,12 +63,17 @@ class Broker:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _wait_for_exit(self) -> None:
+        self._process.wait(_WAIT_MAX)
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+
     def _start(self) -> None:
         root = Path(self._directory.name)
         command = [self._program, "--data-dir", str(root / "data"), "--grpc-listen", self.address]
         command += ["--peer-listen", _ANY_PORT, "--admin-listen", _ANY_PORT]
         with (root / "log").open("wb") as log:
-            self._process = subprocess.Popen(command, env=self._environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._process = subprocess.Popen(command, env=self._environment, stdin=subprocess.PIPE, stdout=log, stderr=log)
         try:
             self.address = self._wait_until_ready(root / "log")
         except BaseException:

@@ -34,8 +34,8 @@ const PYTHON: Language = Language {
     name: "Python",
     shown: ("python.md", &[]),
     probes: &["python3 -m ensurepip --version"],
-    additions: &[("drivers/driver.py", "driver.py")],
-    install: Some(".venv/bin/pip install --no-compile pytest"),
+    additions: &[("drivers/driver.py", "driver.py"), ("drivers/obey.py", "obey.py")],
+    install: Some(".venv/bin/pip install --no-compile pytest opentelemetry-sdk"),
     driver: ".venv/bin/python -u driver.py",
     checks: &[],
 };

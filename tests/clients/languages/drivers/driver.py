@@ -11,6 +11,8 @@ from pathlib import Path
 
 from mq_client import Client, Error, Record
 
+from obey import Remote
+
 command, topic, *arguments = sys.argv[1:]
 options = {}
 if "TOKEN_FILE" in os.environ:
@@ -119,6 +121,11 @@ def work(pause_ms, output=None):
     worker = client.work(topic, topic, hold_max=seconds("PATIENCE_MS"))
     signal.signal(signal.SIGTERM, lambda *_: worker.stop())
     worker.run(run, concurrency=4)
+
+
+def obey():
+    Remote(topic, options, say).obey("main")
+    os._exit(0)
 
 
 try:

@@ -43,3 +43,9 @@ def new_topic(client):
         return topic
 
     return create
+
+
+@pytest.fixture
+def refusing(new_topic):
+    """A topic that refuses records without a key."""
+    return new_topic(configs={"cleanup.policy": "compact"})

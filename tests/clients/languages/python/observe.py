@@ -28,6 +28,10 @@ def unsettled(client, topic, group, state="UNSPECIFIED"):
     return {it.offset: it.failed_attempts for it in peeked.records}
 
 
+def death_reasons(client, topic, group):
+    return [it.death_reason for it in call(client, "QueueService.Peek", topic=topic, group=group, state="RECORD_STATE_DEAD").records]
+
+
 def stored(client, topic, partition=0):
     records = []
     offset = 0

@@ -13,6 +13,7 @@ class TcpProxy:
         self._broker = (host, int(port))
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._sockets = []
+        self._frozen = set()
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -20,6 +21,10 @@ class TcpProxy:
         for connection in list(self._sockets):
             with suppress(OSError), connection:
                 connection.shutdown(socket.SHUT_RDWR)
+
+    def freeze(self):
+        """The present connections stay open and forward nothing more. New ones work."""
+        self._frozen.update(self._sockets)
 
     def close(self):
         self._sockets.append(self._listener)
@@ -36,5 +41,7 @@ class TcpProxy:
     def _forward(self, source, target):
         with suppress(OSError):
             while data := source.recv(65536):
-                target.sendall(data)
-            target.shutdown(socket.SHUT_WR)
+                if source not in self._frozen:
+                    target.sendall(data)
+            if source not in self._frozen:
+                target.shutdown(socket.SHUT_WR)

@@ -9,6 +9,7 @@ import pytest
 from mq_client import AsyncClient, Client, Error, Record
 from mq_client._batches import BatchSize
 from mq_client._outbox import Outbox
+from mq_client._senders import Owner
 from mq_client.testing import Broker
 
 from observe import PATIENCE, call, committed, members, stored, wait_until
@@ -193,9 +194,7 @@ def test_failed_sends_that_the_program_has_seen_do_not_pile_up_before_a_commit(c
         next(consumer)
         for _ in range(50):
             assert producer.send(compacted, "a").exception().reason == "INVALID_REQUEST"
-        assert len(consumer._session._failed_sends) < 10
-        with pytest.raises(Error):
-            producer.flush()
+        assert len(consumer._session._owner.failures) < 10
 
 
 def test_a_commit_sleeps_until_the_earlier_sends_are_settled(client, new_topic):
@@ -206,11 +205,11 @@ def test_a_commit_sleeps_until_the_earlier_sends_are_settled(client, new_topic):
         next(consumer)
         store = Outbox._store
         held = mock.patch.object(Outbox, "_store", lambda *arguments: may_store.wait(PATIENCE) and store(*arguments))
-        counted = mock.patch.object(Outbox, "has_settled", autospec=True, side_effect=Outbox.has_settled)
-        with held, counted as has_settled:
+        counted = mock.patch.object(Owner, "awaited", autospec=True, side_effect=Owner.awaited)
+        with held, counted as awaited:
             producer.send(results, "a")
             consumer.poll(timeout=0.5)
-            checks_count = has_settled.call_count
+            checks_count = awaited.call_count
             committed_early = committed(client, topic)
             may_store.set()
         wait_until(lambda: committed(client, topic) == 1)
