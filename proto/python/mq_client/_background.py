@@ -170,13 +170,13 @@ class Background:
             yield self._close_deadline + _END_WAIT
 
 
-def in_running_loop(function: Callable[[], object]) -> Callable[[], None]:
+def in_running_loop(function: Callable[..., object]) -> Callable[..., None]:
     """Returns a function that any thread may call, and that has the present event loop call `function`."""
     loop = asyncio.get_running_loop()
 
-    def schedule() -> None:
+    def schedule(*arguments: object) -> None:
         with suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(function)
+            loop.call_soon_threadsafe(function, *arguments)
 
     return schedule
 

@@ -13,7 +13,7 @@ from ._member import Member
 from ._messages import Batch, Record
 from ._readers import AsyncReader, Reader, Stoppable, refuse_unstarted
 from ._record_errors import DeadLetter, ErrorAction, Retry, Skip, Stop, add_place, dead_letters, handler_error
-from ._senders import begin_handling, binds_caller, current_handling
+from ._senders import binds_caller, current_handling
 from ._session import Item
 
 
@@ -32,9 +32,10 @@ class _Member(Stoppable[Item]):
         if error is not None and handling is not None and len(handling.items) == 1 and self._session.is_in_progress(handling):
             add_place(error, handling.items[0])
 
-    def _check_run(self) -> None:
+    def _prepare_run(self) -> None:
         if not self._session.is_automatic:
             raise ValueError("run() commits each record when its handler returns; remove auto_commit=False")
+        self._has_hook = False  # `run` enters the hook for each attempt, instead of for each read
 
     def _checked(self, action: object, item: Any, error: Exception) -> ErrorAction:
         """Raises the error that ends the consumer, unless the error handler has chosen to continue."""
@@ -74,9 +75,9 @@ class Consumer(_Member[Item], Reader[Item]):
         If the handler raises, `on_error` gets the record, the error and the number of failures of this record, and returns
         what to do. Without it, the consumer ends with a `HandlerError`.
         """
-        self._check_run()
+        self._prepare_run()
         try:
-            while (item := self._next(begin_handling(self._session))) is not None:
+            for item in self:
                 self._handle(item, handler, on_error)
         finally:
             self.close()
@@ -137,9 +138,9 @@ class AsyncConsumer(_Member[Item], AsyncReader[Item]):
         on_error: Callable[[Item, Exception, int], ErrorAction | Awaitable[ErrorAction]] | None = None,
     ) -> None:
         """`on_error` may be a coroutine function too."""
-        self._check_run()
+        self._prepare_run()
         try:
-            while (item := await self._next(begin_handling(self._session))) is not None:
+            async for item in self:
                 await self._handle(item, handler, on_error)
         finally:
             await self.close()

@@ -80,6 +80,8 @@ class Delivery(Future[Sent]):
 
 
 class AsyncDelivery(asyncio.Future[Sent]):
+    __slots__ = ("_sender",)
+
     _sender: Sender
     _failed: FailedSend | None = None
 

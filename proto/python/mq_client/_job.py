@@ -160,5 +160,6 @@ class Job:
         """The caller holds the worker's lock."""
         if self.signal is None:
             self.signal = signal
+            self._jobs.on_signal(self)
             for listener in self._listeners:
                 listener()

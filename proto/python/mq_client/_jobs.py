@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from . import _calls
@@ -66,6 +66,8 @@ class Jobs(Session[Job]):
         self._running: dict[bytes, Job] = {}
         #: The jobs whose handlers `run` has called and that have not returned, whether they are settled or not.
         self.handled: set[Job] = set()
+        #: Called under the lock when a job is signalled.
+        self.on_signal: Callable[[Job], object] = lambda _: None
         self._acks = Acks()
         #: Whether a held acknowledgement may have become free to send.
         self._checks_held = False
@@ -280,6 +282,7 @@ class Jobs(Session[Job]):
         if decision.action == "RELEASE" and is_excused(job):
             decision = RETURN
         owner = job._owner
+        job._handling = None  # the cycle would leave each job to the garbage collector
         if owner is None or decision == RETURN:
             self._acknowledge(job._token, decision)
         else:

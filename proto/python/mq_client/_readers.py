@@ -25,6 +25,7 @@ _TURN_MAX = 0.005
 class Stoppable(Generic[Item]):
     def __init__(self, session: Session[Item]) -> None:
         self._session = session
+        self._has_hook = session.owner.handler_hook is not None
         #: Whether the end of the loop closes the reader. If not, the program may still have something to acknowledge.
         self._closes_itself = session.is_automatic
 
@@ -42,7 +43,7 @@ class Stoppable(Generic[Item]):
 
     def _begin_read(self) -> Handling:
         """Ends the loop's previous handler, and begins the next one in the caller's context."""
-        if self._session.owner.handler_hook is not None:
+        if self._has_hook:
             self._exit_hook(None)
         return begin_handling(self._session)
 
@@ -70,24 +71,22 @@ class Stoppable(Generic[Item]):
 
 class Reader(Stoppable[Item], Generator[Item, None, None]):
     def __next__(self) -> Item:
+        session = self._session
         try:
-            handling = self._begin_read()
-            item = self._next(handling)
+            if self._has_hook:
+                self._exit_hook(None)
+            item = session.next_now() or session.run(session.read(session.take_one))
             if item is None:
                 raise StopIteration
-            if self._session.owner.handler_hook is not None:
+
+            handling = begin_handling(session)
+            session.begin(handling, (item,))
+            if self._has_hook:
                 self._enter_hook(handling, item)
         except BaseException:
             if self._closes_itself:
                 self.close()
             raise
-        return item
-
-    def _next(self, handling: Handling) -> Item | None:
-        session = self._session
-        item = session.next_now() or session.run(session.read(session.take_one))
-        if item is not None:
-            session.begin(handling, (item,))
         return item
 
     def _poll(self, steps: Steps[list[T]]) -> list[T]:
@@ -130,14 +129,24 @@ class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
 
     def __anext__(self) -> Coroutine[Any, Any, Item]:
         # Under `wait_for`, the coroutine may run in another task than the body of the loop.
-        return self._next_in_loop(self._begin_read())
+        if self._has_hook:
+            self._exit_hook(None)
+        return self._next(begin_handling(self._session))
 
-    async def _next_in_loop(self, handling: Handling) -> Item:
+    async def _next(self, handling: Handling) -> Item:
+        session = self._session
         try:
-            item = await self._next(handling)
+            is_turn_over = time.monotonic() >= self._turn_ends_at
+            item = None if is_turn_over else session.next_now()
+            if item is None:
+                item = await session.run_async(session.read(session.take_one, pauses=is_turn_over))
+            if is_turn_over:
+                self._turn_ends_at = time.monotonic() + _TURN_MAX
             if item is None:
                 raise StopAsyncIteration
-            if self._session.owner.handler_hook is not None:
+
+            session.begin(handling, (item,))
+            if self._has_hook:
                 self._enter_hook(handling, item)
         except GeneratorExit:  # the coroutine is being finalized, and may await nothing
             raise
@@ -145,18 +154,6 @@ class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
             if self._closes_itself:
                 await self.close()
             raise
-        return item
-
-    async def _next(self, handling: Handling) -> Item | None:
-        session = self._session
-        is_turn_over = time.monotonic() >= self._turn_ends_at
-        item = None if is_turn_over else session.next_now()
-        if item is None:
-            item = await session.run_async(session.read(session.take_one, pauses=is_turn_over))
-        if is_turn_over:
-            self._turn_ends_at = time.monotonic() + _TURN_MAX
-        if item is not None:
-            session.begin(handling, (item,))
         return item
 
     async def _poll(self, handling: Handling, steps: Steps[list[T]]) -> list[T]:

@@ -10,12 +10,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
-import threading
-import weakref
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
+from threading import get_ident
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._failures import Failures
@@ -67,23 +66,22 @@ def _first_time(pending: OrderedDict[object, float]) -> float:
 class Caller:
     """A thread or task that has sent records outside handlers."""
 
-    def __init__(self, runner: object) -> None:
-        self.runner = weakref.ref(runner)
+    def __init__(self, runner_id: int) -> None:
+        self.runner_id = runner_id
         self.failures = Failures()
 
 
 class Handling:
     """One call of a handler, or the part of a loop from one read to the next."""
 
+    # A loop creates one for each record, and a constructor would be a large part of its cost.
+    session: Session[Any]
     #: What the read has returned.
     items: Sequence[Any] = ()
     #: The owner of a worker's sends, from the first one on. A consumer has one owner for all its handlers.
     owner: Owner | None = None
     #: The handler hook that a loop has entered.
     hook: AbstractContextManager[object] | None = None
-
-    def __init__(self, session: Session[Any]) -> None:
-        self.session = session
 
 
 _handlings: ContextVar[tuple[Handling, ...]] = ContextVar("mq_client.handlings", default=())
@@ -92,7 +90,8 @@ _caller: ContextVar[Caller | None] = ContextVar("mq_client.caller", default=None
 
 def begin_handling(session: Session[Any]) -> Handling:
     """Replaces the session's handler in this context. Tasks that have inherited the earlier one keep that."""
-    handling = Handling(session)
+    handling = Handling()
+    handling.session = session
     outer = _handlings.get()
     if len(outer) == 1 and outer[0].session is session:
         _handlings.set((handling,))
@@ -103,7 +102,8 @@ def begin_handling(session: Session[Any]) -> Handling:
 
 def begin_only_handling(session: Session[Any]) -> Handling:
     """Begins a handler in a copy of a context, whose senders must not answer for the handler's sends."""
-    handling = Handling(session)
+    handling = Handling()
+    handling.session = session
     _handlings.set((handling,))
     if _caller.get() is not None:
         _caller.set(None)
@@ -128,10 +128,10 @@ def current_sender() -> tuple[Owner, ...] | Caller:
         return owners
 
     loop = asyncio._get_running_loop()
-    runner = (loop and asyncio.current_task(loop)) or threading.current_thread()
+    runner_id = get_ident() if loop is None else id(asyncio.current_task(loop))
     caller = _caller.get()
-    if caller is None or caller.runner() is not runner:
-        caller = Caller(runner)
+    if caller is None or caller.runner_id != runner_id:
+        caller = Caller(runner_id)
         _caller.set(caller)
     return caller
 

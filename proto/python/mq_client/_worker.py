@@ -90,7 +90,7 @@ class Worker(_Worker, Reader[Job]):
             for _ in range(concurrency):
                 # The threads of a ThreadPoolExecutor would keep an interrupted program alive.
                 threading.Thread(target=serve, name="mq-handler", daemon=True).start()
-            while (job := self._session.run(handlers.next_job())) is not None:
+            while (job := handlers.next_now() or self._session.run(handlers.next_job())) is not None:
                 started.put(job)
         finally:
             for _ in range(concurrency):
@@ -114,35 +114,38 @@ class AsyncWorker(_Worker, AsyncReader[Job]):
         Cancelling this call cancels those tasks, and their jobs are delivered again.
         """
         handlers = _Handlers(self._session, concurrency)
-        tasks: dict[asyncio.Task[None], Job] = {}
+        tasks: dict[Job, asyncio.Task[None]] = {}
+        # A task that is cancelled before its first step never runs, and so would never give its job back.
+        begun: set[Job] = set()
+        self._session.on_signal = in_running_loop(lambda job: job in begun and tasks[job].cancel())
 
         async def serve(job: Job) -> None:
-            task = asyncio.current_task()
-            assert task is not None
-            job._listeners += (in_running_loop(task.cancel),)
-            if not handlers.begin(job):
-                return
-            with handlers.running(job), self._session.hooked(job):
-                result = handler(job)
-                if inspect.isawaitable(result):
-                    await result
-                else:
-                    handlers.abort(job, TypeError("the handler is not a coroutine function; use `async def`, or Client"))
+            begun.add(job)
+            try:
+                if not handlers.begin(job):
+                    return
+                with handlers.running(job), self._session.hooked(job):
+                    result = handler(job)
+                    if inspect.isawaitable(result):
+                        await result
+                    else:
+                        handlers.abort(job, TypeError("the handler is not a coroutine function; use `async def`, or Client"))
+            finally:
+                begun.remove(job)
+                del tasks[job]
 
         try:
-            while (job := await self._session.run_async(handlers.next_job())) is not None:
-                task = asyncio.create_task(serve(job))
-                tasks[task] = job
-                task.add_done_callback(tasks.pop)
+            while (job := handlers.next_now() or await self._session.run_async(handlers.next_job())) is not None:
+                tasks[job] = asyncio.create_task(serve(job))
         finally:
             self.stop()
             handlers.accepts = False  # a handler may catch its cancellation, and return
-            for task, job in tasks.items():
+            for job, task in tasks.items():
                 if job.signal is not Signal.STOPPING:  # a second cancellation would interrupt the handler's cleanup
                     task.cancel()
             try:
                 if tasks:
-                    await asyncio.wait(tasks, timeout=self._session.time_to_stop_deadline())
+                    await asyncio.wait(tasks.values(), timeout=self._session.time_to_stop_deadline())
             finally:
                 await self.close()
 
@@ -156,12 +159,22 @@ class _Handlers:
         self._jobs = jobs
         self._concurrency = concurrency
 
+    def next_now(self) -> Job | None:
+        """The fast path of `next_job`: the next job, if that needs no waiting."""
+        with self._jobs.lock:
+            return None if self._jobs.is_stopped else self._take()
+
+    def _take(self) -> Job | None:
+        job = self._jobs.take_one() if len(self._jobs.handled) < self._concurrency else None
+        if job is not None:
+            self._jobs.handled.add(job)
+        return job
+
     def next_job(self) -> Steps[Job | None]:
         """None: the worker has stopped, and the handlers have returned or were given up."""
         jobs = self._jobs
-        job = yield from jobs.read(lambda: jobs.take_one() if len(jobs.handled) < self._concurrency else None)
+        job = yield from jobs.read(self._take)
         if job is not None:
-            jobs.handled.add(job)
             return job
 
         while jobs.handled and not jobs.is_closing and not jobs.has_given_up:
