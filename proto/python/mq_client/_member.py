@@ -7,6 +7,7 @@ partition is released as soon as everything that the program was handed of it is
 from __future__ import annotations
 
 import logging
+import math
 import time
 import uuid
 from collections.abc import Iterable, Sequence
@@ -80,6 +81,8 @@ class Member(Session[Item]):
         #: The sends of all the member's handlers, and the handler that has got the latest records.
         self._owner = Owner(self.wake)
         self._handling: Handling | None = None
+        #: The error of a handler's send that has ended the member.
+        self._failed_send_error: Exception | None = None
         #: Whether the background thread will look at the positions without being woken.
         self._is_commit_planned = False
         #: Whether the member was removed for being slow, and has committed nothing since.
@@ -130,6 +133,12 @@ class Member(Session[Item]):
             with self.lock:
                 self._held_commit = self._held_commit or (self._uncommitted(), self._finished_at)
         return self._owner
+
+    def raise_failure(self) -> None:
+        # A program that has left its loop never gets here, and learns of the failed sends when it closes their producer.
+        if self._failed_send_error is not None and self._failure is self._failed_send_error:
+            self._owner.claim_error(math.inf)
+        super().raise_failure()
 
     def pause_before_retry(self, delay: float) -> Steps[bool]:
         """False: the record in hand is given back instead, because the member has stopped or its partition is taken away."""
@@ -344,9 +353,10 @@ class Member(Session[Item]):
             return {}
         self._held_commit = None
 
-        if (error := self._owner.claim_error(finished_at)) is not None:
+        if failed := self._owner.failures.select(lambda it: it.sent_at <= finished_at):
             self._lose(list(self._partitions.values()))
-            self.fail(error)
+            self._failed_send_error = failed[0].error
+            self.fail(failed[0].error)
             return {}
         self.wake()  # for what was finished meanwhile, should all these partitions be lost
         return {it: offset for it, offset in offsets.items() if it in finished and it.committed < offset}

@@ -139,6 +139,16 @@ def test_a_failed_send_prevents_the_commit_of_its_record_but_not_of_earlier_ones
     producer.close()
 
 
+def test_close_reports_a_failure_that_has_come_after_the_last_read(client, producer, jobs, refusing):
+    with client.consume(jobs, jobs) as consumer:
+        for _ in consumer:
+            producer.send(refusing, "a")
+            consumer.stop()
+    assert committed(client, jobs) == 0
+    with pytest.raises(Error, match=REFUSED):
+        producer.close()
+
+
 @pytest.mark.parametrize("read", [lambda it: it.__anext__(), lambda it: it.poll(1, None)], ids=["next", "poll"])
 def test_a_read_in_another_task_still_owns_the_callers_sends(client, broker, jobs, refusing, read):
     async def main():
