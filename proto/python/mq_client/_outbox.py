@@ -94,6 +94,8 @@ class Outbox(Background):
             if type(future._sender) is tuple:
                 for owner in future._sender:
                     owner.add(self, future, now)
+            else:
+                future._sender.last_sent_at = now
         return True
 
     def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
@@ -112,11 +114,14 @@ class Outbox(Background):
             raise RuntimeError("a future's callback cannot wait for the producer, which waits for the callback")
         deadline = deadline_after(timeout)
         began = time.monotonic()
+        # The thread of a loop may have sent records of its own before the handler began.
+        unowned_by = began
+        if owners:
+            unowned_by = -math.inf if caller is None else caller.last_sent_at
 
         def is_waiting() -> bool:
-            if owners and caller is None:
-                return any(self in owner.awaited(began) for owner in owners)
-            return any(lane.entries and lane.entries[0][0] <= began for lane in self._active)
+            is_owner_waiting = any(self in owner.awaited(began) for owner in owners)
+            return is_owner_waiting or any(lane.entries and lane.entries[0][0] <= unowned_by for lane in self._active)
 
         while is_waiting():
             if time.monotonic() >= deadline:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 import sys
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
@@ -60,7 +61,7 @@ class Owner:
 def _first_time(pending: OrderedDict[object, float]) -> float:
     while True:
         with suppress(RuntimeError, KeyError):  # the producer has changed the dictionary meanwhile
-            return next(iter(pending.values()), float("inf"))
+            return next(iter(pending.values()), math.inf)
 
 
 class Caller:
@@ -68,6 +69,7 @@ class Caller:
 
     def __init__(self, runner_id: int) -> None:
         self.runner_id = runner_id
+        self.last_sent_at = -math.inf
         self.failures = Failures()
 
 

@@ -191,6 +191,7 @@ def test_process_does_not_commit_over_a_failed_send_of_its_handler(client, produ
 
 def test_a_stalled_send_delays_only_its_own_job(client, producer, jobs, new_topic):
     results = new_topic()
+    producer.send(results, "before the loop").result()
     may_store = threading.Event()
     store = Outbox._store
     held = mock.patch.object(Outbox, "_store", lambda *arguments: may_store.wait(PATIENCE) and store(*arguments))
@@ -200,7 +201,7 @@ def test_a_stalled_send_delays_only_its_own_job(client, producer, jobs, new_topi
         sender.accept()
 
         bystander = next(worker)
-        producer.flush()
+        producer.flush(PATIENCE / 2)
         bystander.accept()
         wait_until(lambda: list(unsettled(client, jobs, "workers")) == [0])
         may_store.set()
