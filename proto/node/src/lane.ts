@@ -8,11 +8,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Brokers, PAUSE_MIN_MS, Retry } from "./brokers.js";
 import { detached } from "./context.js";
+import { withSharedWriter } from "./encoding.js";
 import { MqError } from "./errors.js";
 import type { Topic as Description } from "./generated/mq/v1/admin_service.js";
 import { ProduceRequest, type ProducerIdentity, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
 import { ANY_PARTITION, type Outgoing, type Position } from "./records.js";
 import type { Settler } from "./send.js";
+
+const PRODUCE = withSharedWriter(ProducerServiceService.produce, ProduceRequest);
 
 const BATCH_COUNT_MAX = 10_000;
 /** Below the default of max.message.bytes. */
@@ -139,7 +142,7 @@ export class Lane {
 
     const request = ProduceRequest.create({ topic: this.topic.name, partition: this.partition, producer: this.#identity });
     request.records = batch.map((entry) => entry.message);
-    const response = await retry.attempt(ProducerServiceService.produce, request);
+    const response = await retry.attempt(PRODUCE, request);
     if (response instanceof MqError) return response;
     this.#identity.baseSequence = (this.#identity.baseSequence + batch.length) % 2 ** 31;
     return response.partitions[0].baseOffset;

@@ -4,14 +4,17 @@ import { AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { Acks } from "./acks.js";
 import { type Brokers, Retry } from "./brokers.js";
+import { withSharedWriter } from "./encoding.js";
 import { type MqError, unconfirmedError } from "./errors.js";
-import { QueueServiceService, type WorkRequest, type WorkResponse, WorkStart } from "./generated/mq/v1/queue_service.js";
+import { QueueServiceService, WorkRequest, type WorkResponse, WorkStart } from "./generated/mq/v1/queue_service.js";
 import { withHandlerHook } from "./hooks.js";
 import { Jobs, type Session } from "./jobs.js";
 import { text, topicNames, wholeNumber } from "./options.js";
 import { onAbort } from "./signals.js";
 import { CLOSE_TIMEOUT_MS, type Listener, Stream, TICK_MS } from "./stream.js";
 import type { JobHandler, WorkOptions } from "./work.js";
+
+const WORK = withSharedWriter(QueueServiceService.work, WorkRequest);
 
 /** Lets the broker notice a frozen worker behind a proxy that answers pings itself. */
 const HEARTBEAT_TIMEOUT_MS = 60_000;
@@ -177,7 +180,7 @@ export class Worker implements Listener<WorkResponse>, Session {
       concurrency: this.isStopping ? 0 : this.concurrency,
       heldLockTokens: this.acks.heldTokens().concat(this.#jobs.runningTokens()),
     };
-    this.#stream = new Stream(this.#retry, QueueServiceService.work, { start }, this);
+    this.#stream = new Stream(this.#retry, WORK, { start }, this);
   }
 
   #tick(): void {
