@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
 from typing import Any
+from weakref import WeakSet
 
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
@@ -68,6 +69,8 @@ class Outbox(Background):
         #: The records that were sent until this time do not linger.
         self._flushed_at = -math.inf
         self._failures = Failures()
+        #: The callers that have sent records since their last flush.
+        self._unflushed_callers: WeakSet[Caller] = WeakSet()
         #: The hooks that wait for the outcome of a record, by its future.
         self.hooked: dict[object, HookedSend] = {}
 
@@ -96,6 +99,7 @@ class Outbox(Background):
                     owner.add(self, future, now)
             else:
                 future._sender.last_sent_at = now
+                self._unflushed_callers.add(future._sender)
         return True
 
     def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
@@ -132,17 +136,28 @@ class Outbox(Background):
             yield deadline
 
     def raise_failure(self, owners: tuple[Owner, ...], caller: Caller | None) -> None:
-        """Raises the first unhandled failure of these senders, which thereby have handled all of theirs."""
+        """Raises the first unhandled failure of these senders, which thereby have handled all of theirs, or of their helpers."""
         senders: list[Owner | Caller] = [*owners] if caller is None else [caller, *owners]
         selected = [failed for sender in senders for failed in sender.failures.select(lambda it: it.outbox() is self)]
         for failed in selected:
             failed.is_handled = True
+        helper_error = None if owners else self._report_for_helpers(caller)
         if selected:
             raise selected[0].error
+        if helper_error is not None:
+            raise helper_error
 
-        # Whoever flushes without having sent anything does so for others, such as the threads of a pool. They are still told.
-        if not senders and (error := self._failures.report(lambda it: not it.is_reported and not it.is_owned)) is not None:
-            raise error
+    def _report_for_helpers(self, caller: Caller | None) -> Exception | None:
+        """A caller that has sent nothing since its last flush answers for all others, such as the threads of a pool.
+
+        Any other caller answers for the tasks that it has started. The senders' own flush still raises the failures.
+        """
+        failures = self._failures
+        with self.lock:
+            if caller is not None and caller in self._unflushed_callers:
+                self._unflushed_callers.remove(caller)
+                failures = caller.helper_failures
+        return failures.report(lambda it: it.outbox() is self and not it.is_reported and not it.is_owned)
 
     def raise_at_close(self, owners: tuple[Owner, ...], caller: Caller | None) -> None:
         """Raises one error for the closer's own failures, and for all those of which nobody has been told."""
@@ -369,13 +384,16 @@ class Outbox(Background):
     def _note_failure(self, future: Any, sent_at: float, error: Exception) -> None:
         is_owned = type(future._sender) is tuple
         senders = future._sender if is_owned else [future._sender]
-        failed = FailedSend(error, sent_at, future, self, senders, is_owned)
+        starter_failures = [] if is_owned else future._sender.starter_failures
+        failed = FailedSend(error, sent_at, future, self, [*senders, *starter_failures], is_owned)
         future._failed = failed
 
         note_failure(failed)
         self._failures.add(failed)
         for sender in senders:
             sender.failures.add(failed)
+        for failures in starter_failures:
+            failures.add(failed)
 
     def _release_owners(self, futures: list[Any]) -> None:
         owned = [future for future in futures if type(future._sender) is tuple]

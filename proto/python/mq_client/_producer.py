@@ -68,8 +68,8 @@ class Producer:
     def flush(self, timeout: float | None = None) -> None:
         """Waits for the records that were sent before, or in a handler for its own.
 
-        Raises the first unhandled failure among the records of this thread or handler. If that has never sent any, the
-        records of all threads count.
+        Raises the first unhandled failure among the records of this thread or handler. If the thread has sent none since
+        its last flush, the records of all threads count.
         """
         owners = current_owners()
         caller = flushing_caller()

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
+#: How many levels of tasks a flush covers. Tasks can start each other without end.
+_STARTERS_MAX = 8
+
 
 class Owner:
     """The sends on which the acknowledgement of a job, or the commits of a consumer, depend."""
@@ -67,10 +70,16 @@ def _first_time(pending: OrderedDict[object, float]) -> float:
 class Caller:
     """A thread or task that has sent records outside handlers."""
 
-    def __init__(self, runner_id: int) -> None:
+    def __init__(self, runner_id: int, starter: Caller | None) -> None:
         self.runner_id = runner_id
         self.last_sent_at = -math.inf
         self.failures = Failures()
+        #: The failures of the tasks that have inherited this caller's context.
+        self.helper_failures = Failures()
+        #: The `helper_failures` of the callers for which this one may be sending, nearest first.
+        self.starter_failures: list[Failures] = []
+        if starter is not None:
+            self.starter_failures = [starter.helper_failures, *starter.starter_failures][:_STARTERS_MAX]
 
 
 class Handling:
@@ -133,7 +142,7 @@ def current_sender() -> tuple[Owner, ...] | Caller:
     runner_id = get_ident() if loop is None else id(asyncio.current_task(loop))
     caller = _caller.get()
     if caller is None or caller.runner_id != runner_id:
-        caller = Caller(runner_id)
+        caller = Caller(runner_id, caller)
         _caller.set(caller)
     return caller
 

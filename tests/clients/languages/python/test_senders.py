@@ -227,6 +227,46 @@ def test_a_thread_that_only_flushes_learns_of_all_failures_and_takes_none_away(p
             told.submit(producer.flush).result()
 
 
+def test_each_flush_after_a_pool_has_sent_raises_its_failure(producer, new_topic, refusing):
+    producer.send(new_topic(), "before the pool")
+    producer.flush()
+    with ThreadPoolExecutor(2) as pool:
+        for _ in range(2):
+            list(pool.map(producer.send, [refusing] * 4, "abcd"))
+            with pytest.raises(Error, match=REFUSED):
+                producer.flush()
+            producer.flush()
+    producer.close()
+
+
+def test_a_send_on_another_producer_does_not_hide_the_failure_of_a_pool(client, producer, new_topic, refusing):
+    with client.producer() as other, ThreadPoolExecutor(1) as pool:
+        other.send(new_topic(), "a")
+        pool.submit(producer.send, refusing, "b").result()
+        with pytest.raises(Error, match=REFUSED):
+            producer.flush()
+
+
+def test_flush_covers_the_tasks_that_a_sender_has_started_and_no_others(broker, new_topic, refusing):
+    accepting = new_topic()
+
+    async def main():
+        async with AsyncClient(broker.address) as client, client.producer() as producer:
+
+            async def fan_out(topic, depth):
+                await producer.send(accepting if depth else topic, "a")
+                if depth:
+                    await asyncio.gather(fan_out(topic, depth - 1), fan_out(accepting, depth - 1))
+
+            async def request(topic):
+                await fan_out(topic, 2)
+                await producer.flush()
+
+            return await asyncio.gather(*map(request, [accepting, refusing] * 5), return_exceptions=True)
+
+    assert [error and error.reason for error in asyncio.run(main())] == [None, REFUSED] * 5
+
+
 def test_flush_tells_tasks_apart(broker, new_topic, refusing):
     topics = [new_topic(), refusing] * 10
 
