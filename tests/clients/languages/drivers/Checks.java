@@ -10,6 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
+import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
@@ -17,6 +18,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
+import java.util.stream.IntStream;
 import mq.client.Job;
 import mq.client.Message;
 import mq.client.MqClient;
@@ -36,6 +38,8 @@ class Checks {
 
   /** A compacted topic refuses messages without a key. */
   static final String REFUSING = "refusing";
+
+  static final String ACCEPTING = "accepting";
 
   static String address;
 
@@ -66,6 +70,9 @@ class Checks {
       address = broker.address();
       try (var client = builder().build()) {
         client.createTopic(REFUSING, 1, 0, Map.of("cleanup.policy", "compact"));
+        client.createTopic(ACCEPTING, 1);
+        flushReportsFailuresOfHelpers(client);
+        flushReportsFailuresOfParallelStreams(client);
         onlyReceivingAnErrorHandlesIt(client);
         manyFailuresAreCountedExactly(client);
         interruptStaysWithItsJob(client);
@@ -107,7 +114,66 @@ class Checks {
 
   /** Waits for all sends, without being told of this thread's failures. */
   static void settle(MqClient client) throws Exception {
-    expect("ok", onNewThread(() -> outcome(client::flush)));
+    expect("ok", onNewThread(() -> sendAndFlush(client)));
+  }
+
+  static String sendAndFlush(MqClient client) {
+    client.send(ACCEPTING, MESSAGE);
+    return outcome(client::flush);
+  }
+
+  /** The helper fails in more rounds than the client keeps errors for. */
+  static void flushReportsFailuresOfHelpers(MqClient client) throws Exception {
+    var helper = Executors.newSingleThreadExecutor();
+    expect("ok", sendAndFlush(client));
+    for (int round = 0; round < 110; round++) {
+      helper.submit(() -> client.send(REFUSING, MESSAGE)).get();
+      expect("INVALID_REQUEST", outcome(client::flush));
+      expect("ok", outcome(client::flush));
+    }
+    expect("INVALID_REQUEST", helper.submit(() -> outcome(client::flush)).get());
+    expect("ok", helper.submit(() -> outcome(client::flush)).get());
+
+    // The client is closed without an error, although this failure has not reached its sender.
+    helper.submit(() -> client.send(REFUSING, MESSAGE)).get();
+    expect("INVALID_REQUEST", outcome(client::flush));
+    helper.shutdown();
+  }
+
+  static void flushReportsFailuresOfParallelStreams(MqClient client) throws Exception {
+    Thread caller = Thread.currentThread();
+    var refused = new CompletableFuture<Void>();
+    IntStream.range(0, 2)
+        .parallel()
+        .forEach(
+            number -> {
+              if (Thread.currentThread() == caller) {
+                refused.join();
+              } else {
+                client.send(REFUSING, MESSAGE);
+                refused.complete(null);
+              }
+            });
+    expect("INVALID_REQUEST", sendAndFlush(client));
+    expect("ok", outcome(client::flush));
+
+    var pool = new ForkJoinPool(1);
+    var sent = new CompletableFuture<Void>();
+    var told = new CompletableFuture<Void>();
+    final var ownOutcome =
+        CompletableFuture.supplyAsync(
+            () -> {
+              client.send(REFUSING, MESSAGE);
+              sent.complete(null);
+              told.join();
+              return outcome(client::flush);
+            },
+            pool);
+    sent.join();
+    expect("INVALID_REQUEST", sendAndFlush(client));
+    told.complete(null);
+    expect("INVALID_REQUEST", ownOutcome.join());
+    pool.shutdown();
   }
 
   static void outdatedGrpcIsRefused() {
@@ -192,7 +258,7 @@ class Checks {
   static void closeReportsFailuresOfEndedThreads() throws Exception {
     var client = builder().build();
     onNewThread(() -> client.send(REFUSING, MESSAGE).isDone());
-    expect("ok", outcome(client::flush));
+    expect("ok", sendAndFlush(client));
     System.gc();
     expect("INVALID_REQUEST", outcome(client::close));
     expect("ok", outcome(client::close));

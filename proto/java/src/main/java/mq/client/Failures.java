@@ -2,6 +2,9 @@ package mq.client;
 
 import java.util.ArrayDeque;
 import java.util.Deque;
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
 
 /**
  * Counts the failed sends that their sender has not been told about.
@@ -12,7 +15,7 @@ import java.util.Deque;
 final class Failures {
   private static final int TALLIES_MAX = 100;
 
-  /** Also counts all failures of this object, or is null. */
+  /** Also counts the failures of this object until either has reported them, or is null. */
   private final Failures total;
 
   private final Object lock;
@@ -34,6 +37,10 @@ final class Failures {
       synchronized (lock) {
         change(-1);
       }
+    }
+
+    private boolean isReportedByTotal() {
+      return inTotal != null && inTotal.count == 0;
     }
 
     private void change(long difference) {
@@ -69,18 +76,31 @@ final class Failures {
   }
 
   /** Throws the first failure, if there is one, and counts all as reported. */
-  void report() {
-    MqException first = take();
-    if (first != null) {
-      throw first.copy();
+  static void report(Failures... sources) {
+    List<MqException> errors =
+        Stream.of(sources).map(Failures::take).filter(Objects::nonNull).toList();
+    if (!errors.isEmpty()) {
+      throw errors.get(0).copy();
     }
   }
 
   private Tally tallyFor(MqException error) {
     tallies.removeIf(it -> it.count == 0);
-    if (tallies.isEmpty() || (tallies.getLast().error != error && tallies.size() < TALLIES_MAX)) {
+    // The total must learn of a new failure, so a tally that it has reported takes no more.
+    if (tallies.isEmpty()
+        || tallies.getLast().isReportedByTotal()
+        || (tallies.getLast().error != error && tallies.size() < TALLIES_MAX)) {
+      makeRoom();
       tallies.add(new Tally(error));
     }
     return tallies.getLast();
+  }
+
+  /** Merges two tallies that the total has reported. The newer one can no longer be withdrawn. */
+  private void makeRoom() {
+    if (tallies.size() == TALLIES_MAX) {
+      Tally newest = tallies.removeLast();
+      tallies.getLast().count += newest.count;
+    }
   }
 }

@@ -38,7 +38,7 @@ final class HandlerSends {
 
   void flush() {
     Subscription.await(settled());
-    failures.report();
+    Failures.report(failures);
   }
 
   /** Completes when all sends are settled, with the first unhandled failure or null. */

@@ -2,16 +2,23 @@ package mq.client;
 
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.TimeUnit;
 
 /**
  * Lets flush and close wait for a client's sends, and keeps the failures of those that were made
- * outside handlers. A flush reports only its own thread's failures, and close reports the rest.
+ * outside handlers.
+ *
+ * <p>A flush reports its own thread's failures. A thread that has sent nothing since its last flush
+ * flushes for helpers, so it also gets the failures that nobody has been told of. Their senders'
+ * own flush still reports those, but close does not.
  */
 final class Ledger {
   /**
@@ -20,8 +27,13 @@ final class Ledger {
    */
   private final Deque<Generation> generations = new ArrayDeque<>();
 
-  private final Failures failures = new Failures(null);
+  private final Failures untold = new Failures(null);
+
+  /** Every flush reports these, because a parallel stream also sends on the thread that runs it. */
+  private final Failures untoldInForkJoinPools = new Failures(null);
+
   private final Map<Thread, Failures> failuresByThread = new WeakHashMap<>();
+  private final Set<Thread> unflushedSenders = Collections.newSetFromMap(new WeakHashMap<>());
 
   /** Counts the sends between two flushes. */
   static final class Generation {
@@ -41,6 +53,10 @@ final class Ledger {
     return generations.getLast();
   }
 
+  synchronized void noteSender(Thread sender) {
+    unflushedSenders.add(sender);
+  }
+
   void settle(Generation generation) {
     List<Generation> finished = new ArrayList<>(0);
     synchronized (this) {
@@ -58,17 +74,23 @@ final class Ledger {
   }
 
   synchronized Failures failuresOf(Thread sender) {
-    return failuresByThread.computeIfAbsent(sender, ignored -> new Failures(failures));
+    Failures total = sender instanceof ForkJoinWorkerThread ? untoldInForkJoinPools : untold;
+    return failuresByThread.computeIfAbsent(sender, ignored -> new Failures(total));
   }
 
   void flush() {
     Subscription.await(settled());
-    failuresOf(Thread.currentThread()).report();
+    Failures own = failuresOf(Thread.currentThread());
+    if (forgetSender(Thread.currentThread())) {
+      Failures.report(own, untoldInForkJoinPools);
+    } else {
+      Failures.report(own, untoldInForkJoinPools, untold);
+    }
   }
 
   void close() {
     Subscription.await(settled());
-    failures.report();
+    Failures.report(untold, untoldInForkJoinPools);
   }
 
   /** Returns whether all earlier sends are settled within this time. It reports no failures. */
@@ -77,6 +99,11 @@ final class Ledger {
         .thenApply(ignored -> true)
         .completeOnTimeout(false, timeoutMs, TimeUnit.MILLISECONDS)
         .join();
+  }
+
+  /** Returns whether the thread has sent anything since its last flush. */
+  private synchronized boolean forgetSender(Thread sender) {
+    return unflushedSenders.remove(sender);
   }
 
   private synchronized CompletableFuture<Void> settled() {

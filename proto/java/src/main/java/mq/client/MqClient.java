@@ -66,8 +66,7 @@ public final class MqClient implements AutoCloseable {
    *
    * <p>A program handles a failure by waiting for the future, or with a callback that receives
    * errors. An unhandled failure fails the job or commit of the handler on whose thread the message
-   * was sent. Outside handlers, it is thrown by that thread's {@link #flush}, or else by {@link
-   * #close}.
+   * was sent. Outside handlers, it is thrown by {@link #flush}, or else by {@link #close}.
    */
   public CompletableFuture<Position> send(String topic, Message message) {
     return producer.send(topic, message);
@@ -76,6 +75,10 @@ public final class MqClient implements AutoCloseable {
   /**
    * Waits for all messages that were sent before, and throws the first unhandled failure among
    * those of the calling thread. In a handler, this covers only that handler's messages.
+   *
+   * <p>Outside handlers, it also throws a failure of another thread that nobody has been told of,
+   * if the caller has sent nothing since its last flush, or if the sender belongs to a {@code
+   * ForkJoinPool}, as in a parallel stream. The sender's own flush still throws that failure.
    */
   public void flush() {
     HandlerSends own = HandlerThread.sendsOfCaller();

@@ -42,6 +42,8 @@ final class Send {
     generation = ledger.add();
     if (owner != null) {
       owner.add();
+    } else {
+      ledger.noteSender(sender);
     }
   }
 
