@@ -1,15 +1,23 @@
 //! The two hashes of a call: the id of its key, and the digest of its content.
 //!
-//! Coordinators store both, and a repeat may reach a broker of another version. So neither may ever change.
+//! Coordinators store both, and a repeat may reach a broker of another version. So they change only with a level.
 
 use super::KeyedProduce;
+use mq_model::Feature;
 use mq_model::api::{Error, invalid};
 use mq_model::groups::Commit;
 use mq_model::groups::keys::KeyId;
+use mq_model::image::Image;
+use mq_types::Level;
 use std::hash::Hasher;
 use twox_hash::XxHash3_64;
 
 const KEY_BYTES_MAX: usize = KeyedProduce::KEY_BYTES_MAX;
+/// The W3C headers of distributed tracing. A program that repeats a call does so in a new span, with other values.
+const TRACE_HEADERS: [&str; 3] = ["traceparent", "tracestate", "baggage"];
+/// Digests without the [`TRACE_HEADERS`]. An older broker would refuse the repeat of a call that has any.
+const UNTRACED_DIGESTS: Feature =
+    Feature { name: "repeating a call in another trace", level: Level::SIXTEENTH };
 
 /// The id of the call's key. The hash is cryptographic, so that no user can reach the keys of another.
 pub(crate) fn key_id(user: &str, call: &KeyedProduce) -> Result<KeyId, Error> {
@@ -42,7 +50,8 @@ pub(crate) fn key_id(user: &str, call: &KeyedProduce) -> Result<KeyId, Error> {
 /// A hash of all that the call stores. It tells a user's mistake from a repeat, so it need not be cryptographic.
 ///
 /// The member is left out: its successor may repeat the call.
-pub(crate) fn digest(call: &KeyedProduce) -> u64 {
+pub(crate) fn digest(call: &KeyedProduce, image: &Image) -> u64 {
+    let ignored: &[&str] = if image.has(UNTRACED_DIGESTS) { &TRACE_HEADERS } else { &[] };
     let mut hasher = XxHash3_64::new();
     let mut fields = Fields(|bytes: &[u8]| hasher.write(bytes));
     fields.number(Some(call.is_atomic.into()));
@@ -59,8 +68,9 @@ pub(crate) fn digest(call: &KeyedProduce) -> u64 {
         fields.number(record.timestamp_ms);
         fields.bytes(record.key.as_deref());
         fields.bytes(record.value.as_deref());
-        fields.count(record.headers.len());
-        for header in &record.headers {
+        let headers = record.headers.iter().filter(|header| !ignored.contains(&header.key.as_str()));
+        fields.count(headers.clone().count());
+        for header in headers {
             fields.bytes(Some(header.key.as_bytes()));
             fields.bytes(header.value.as_deref());
         }

@@ -95,9 +95,10 @@ impl Run<'_> {
         self.check()?;
         let user = self.client.session().logged_in_user().unwrap_or_default();
         let key = fingerprint::key_id(user, self.call)?;
+        let digest = fingerprint::digest(self.call, &self.client.node().images.current());
         let call = Call {
             key,
-            digest: fingerprint::digest(self.call),
+            digest,
             plan: self.plan(key).await,
             is_atomic: self.call.is_atomic,
             commit: self.call.commit.clone(),

@@ -158,6 +158,24 @@ async fn the_key_of_other_records_is_refused_but_not_that_of_another_user() {
 }
 
 #[tokio::test]
+async fn a_repeat_may_differ_in_its_tracing_headers_and_in_no_others() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let with_header = |key: &str, value: &'static str| {
+        let mut request = once("k", "t", &["a"]);
+        request.records[0].headers.push(v1::Header { key: key.to_owned(), value: Some(value.into()) });
+        request
+    };
+    running.once(&with_header("traceparent", "first")).await.unwrap();
+
+    for key in ["traceparent", "tracestate", "baggage"] {
+        assert!(running.once(&with_header(key, "second")).await.unwrap().is_repeat);
+    }
+    running.once(&with_header("customer", "second")).await.unwrap_err();
+    assert_eq!(running.stored("t").await, ["a"]);
+}
+
+#[tokio::test]
 async fn a_repeat_does_not_claim_that_a_new_topic_of_the_same_name_has_its_records() {
     let running = start().await;
     running.create("t", 1).await;
