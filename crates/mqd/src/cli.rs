@@ -16,7 +16,8 @@ Examples:
   mqd --print-config > mqd.toml   every key, documented; then mqd --config mqd.toml
 
 Every key can also be set in the environment: grpc.listen is MQ__GRPC__LISTEN, and so on.
-SIGTERM or Ctrl-C shuts mqd down gracefully; a second signal terminates it immediately.";
+SIGTERM or Ctrl-C shuts mqd down gracefully; a second signal terminates it immediately.
+With MQ_EXIT_WITH_STDIN=1, mqd also shuts down when its standard input ends.";
 
 /// The most brokers of a demo. They share one process, and its limit on open files.
 const DEMO_BROKERS_MAX: i64 = 7;

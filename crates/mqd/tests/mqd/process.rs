@@ -5,8 +5,9 @@ use mq_client::v1::{Anchor, CreateTopicRequest, OffsetSpec, ReadRequest, offset_
 use mq_client::{Client, Options, ProducerOptions, ProducerRecord};
 use mq_wait::wait_for;
 use rustix::process::Signal;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 #[test]
@@ -62,6 +63,27 @@ fn sigterm_and_sigint_end_it_cleanly_and_free_the_directory() {
         assert_eq!(mqd.wait_for_end().code(), Some(0), "{}", mqd.log());
         assert!(asked.elapsed() < Duration::from_secs(30), "it took {:?}", asked.elapsed());
     }
+}
+
+#[test]
+fn on_request_it_stops_when_its_input_ends_even_if_nobody_reads_its_log() {
+    let directory = directory();
+    let mut command = command(directory.path());
+    command
+        .env("MQ_EXIT_WITH_STDIN", "1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut mqd = command.spawn().unwrap();
+    drop(mqd.stderr.take());
+
+    let mut line = String::new();
+    BufReader::new(mqd.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.contains("is ready"), "{line}");
+
+    drop(mqd.stdin.take());
+    let status = wait_for(|| mqd.try_wait().unwrap().ok_or("mqd still runs".to_owned()));
+    assert_eq!(status.code(), Some(0));
 }
 
 #[test]
