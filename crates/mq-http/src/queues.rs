@@ -35,6 +35,8 @@ struct Acks {
     reject: Vec<String>,
     renew: Option<Vec<String>>,
     r#return: Vec<String>,
+    postpone: Option<Vec<String>>,
+    postpone_ms: Option<i64>,
     delay_ms: Option<i32>,
     lock_ms: Option<i32>,
     reason: String,
@@ -126,25 +128,36 @@ fn parse(topic: &str, body: &[u8]) -> Result<Vec<v1::Ack>, Refusal> {
     let given: Acks = serde_json::from_slice(json)
         .map_err(|error| Refusal::invalid("body", format!("{ACK_EXAMPLE}: {error}")))?;
     if given.delay_ms.is_some() && given.release.is_none() {
-        return Err(Refusal::invalid("delay_ms", "it applies only to `release`; `renew` takes lock_ms"));
+        return Err(Refusal::invalid(
+            "delay_ms",
+            "it applies only to `release`; `renew` takes lock_ms, and `postpone` takes postpone_ms",
+        ));
     }
     if given.lock_ms.is_some() && given.renew.is_none() {
         return Err(Refusal::invalid("lock_ms", "it applies only to `renew`; `release` takes delay_ms"));
     }
+    if given.postpone.is_some() != given.postpone_ms.is_some() {
+        return Err(Refusal::invalid("postpone_ms", "`postpone` needs it, and no other action takes it"));
+    }
 
+    let plain = |action: AckAction| v1::Ack { action: action.into(), ..v1::Ack::default() };
+    let release =
+        v1::Ack { delay_ms: given.delay_ms, reason: given.reason.clone(), ..plain(AckAction::Release) };
+    let postpone = v1::Ack { postpone_ms: given.postpone_ms.unwrap_or(0), ..plain(AckAction::Postpone) };
     let actions = [
-        (AckAction::Accept, given.accept, None, String::new()),
-        (AckAction::Release, given.release.unwrap_or_default(), given.delay_ms, String::new()),
-        (AckAction::Reject, given.reject, None, given.reason),
-        (AckAction::Renew, given.renew.unwrap_or_default(), given.lock_ms, String::new()),
-        (AckAction::Return, given.r#return, None, String::new()),
+        (given.accept, plain(AckAction::Accept)),
+        (given.release.unwrap_or_default(), release),
+        (given.reject, v1::Ack { reason: given.reason, ..plain(AckAction::Reject) }),
+        (given.renew.unwrap_or_default(), v1::Ack { delay_ms: given.lock_ms, ..plain(AckAction::Renew) }),
+        (given.r#return, plain(AckAction::Return)),
+        (given.postpone.unwrap_or_default(), postpone),
     ];
     let mut acks = Vec::new();
-    for (action, tokens, delay_ms, reason) in actions {
+    for (tokens, action) in actions {
         let lock_tokens =
             tokens.iter().map(|token| decode_token(topic, token)).collect::<Result<Vec<_>, _>>()?;
         if !lock_tokens.is_empty() {
-            acks.push(v1::Ack { lock_tokens, action: action.into(), delay_ms, reason, postpone_ms: 0 });
+            acks.push(v1::Ack { lock_tokens, ..action });
         }
     }
     // Serde also takes the fields from an array, by their positions.

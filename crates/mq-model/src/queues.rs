@@ -11,10 +11,10 @@ pub use crate::store::queues::reply::Reply;
 pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
     Ack, Acknowledge, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard, DiscardCause,
-    DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, OffsetRange, Offsets,
-    Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull, Pulled, QueueCommand,
-    QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status, Summary, Token, Tokens,
-    Totals, TtlChange, TtlPeriod, Verdict,
+    DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, LossCause, LostLock,
+    OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull,
+    Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status, Summary,
+    Token, Tokens, Totals, TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
@@ -33,3 +33,6 @@ pub const APPENDED_AT_HEADER: &str = "mq-appended-at";
 
 /// [`mq_types::Batch::mark_as_copy`]. An older broker would show the copies to readers of the log.
 pub const HIDDEN_COPIES: Feature = Feature { name: "a copy that only queues read", level: Level::SIXTEENTH };
+
+/// [`Verdict::Postpone`]. An older leader would take the unknown verdict for a renewal.
+pub const POSTPONEMENT: Feature = Feature { name: "postponing a record", level: Level::SIXTEENTH };

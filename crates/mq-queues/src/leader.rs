@@ -20,10 +20,12 @@ mod key_order;
 mod leases;
 mod limits;
 mod lookahead;
+mod losses;
 mod obstacles;
 mod pulls;
 mod purges;
 mod queue;
+mod retries;
 mod scans;
 mod signatures;
 pub(crate) mod taken;
@@ -328,6 +330,11 @@ impl Leader {
             }
             return Err(unlisted(request.queue, topic, context));
         };
+        if matches!(&request.operation, Some(Operation::Acknowledge(acks)) if queue.awaits_key(acks, context))
+        {
+            self.postponed.push((id, request));
+            return Ok(None);
+        }
         let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
         let at_once = match request.operation.ok_or_else(unknown)? {
             Operation::Pull(pull) => return queue.pull(id, pull, context),

@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 150] = [
+pub const ALL: [&str; 152] = [
     "a bit of a journal flipped",
     "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
@@ -52,6 +52,7 @@ pub const ALL: [&str; 150] = [
     "a group's offset was set by a seek",
     "a job was delivered from its copy",
     "a job was given back before the pull that got it",
+    "a job was postponed",
     "a job was rejected after a later one",
     "a job with a time to live came again from its copy",
     "a journal was damaged",
@@ -104,6 +105,7 @@ pub const ALL: [&str; 150] = [
     "a topic was created while faults were on",
     "a transaction committed an offset that a later one had replaced",
     "a transactional producer was fenced",
+    "a worker was told of a lost lock",
     "a write waited for room on a full disk",
     "all brokers were down",
     "an ack came too late",

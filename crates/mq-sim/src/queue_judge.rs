@@ -6,7 +6,7 @@
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
 //! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered, or without its secret. |
 //! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. An accept that waits for its commit has ended nothing. |
-//! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down, a released lock, or a job that a resumed session does not name. A job that was released as often as its limit allows does not come back. |
+//! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down, a released lock, a postponement, or a job that a resumed session does not name. A job that was released as often as its limit allows does not come back. |
 //! | Q6 | A delivery that is not called redelivered is the first. |
 //! | Q7 | Nothing is delivered before its time. |
 //! | Q8 | What is delivered is at its location, and is no copy taken for a job of its own. |
@@ -28,6 +28,8 @@
 //! | Q24 | A lock ends at once if an operator releases it, or a resumed session does not name it. |
 //! | Q25 | No job is isolated before its last attempt, or gets more than five further attempts. |
 //! | Q26 | Cleanup deletes no record that a group has yet to read. `clients/jobs/cleanup` judges this rule. |
+//! | Q27 | A worker's next pull tells it of each lock that it has lost, and of no other. |
+//! | Q28 | A job that was given back goes to another worker of the same priority, if one waits. |
 //!
 //! While injected memory pressure limits a leader's locks or fills its backlogs, Q10, Q16 and Q21 do not expect credit to get
 //! jobs. Full backlogs also give no priorities, so Q12 does not expect the order of the jobs that were there meanwhile.
@@ -39,6 +41,7 @@ mod acks;
 mod consumers;
 mod deaths;
 mod deliveries;
+mod losses;
 mod memory;
 mod refusals;
 mod reports;
@@ -411,6 +414,7 @@ impl QueueJudge {
         scene: &Scene<'_>,
     ) -> Result<(), String> {
         self.heard(queue, (pull, pulled), pending, moment);
+        self.check_losses(queue, (pull, pulled), pending.at_us, moment)?;
         self.note_empty_pull(queue, (pull, pulled), pending, moment);
         if let Some(presence) = pull.presence.as_ref().filter(|_| !pulled.is_unknown) {
             self.session_heard(queue, presence, pending.at_us, moment);
@@ -421,6 +425,7 @@ impl QueueJudge {
             self.check_expiry(queue, delivery, moment)?;
             self.check_receiver(queue, delivery.token, pull, moment)?;
             self.check_given_back(queue, delivery.token, pull, moment)?;
+            self.check_last_holder(queue, delivery.token, pull, moment, scene)?;
             self.check_returned(queue, delivery.token, pending.at_us)?;
             self.delivered(queue, delivery, (pull, pulled), pending.at_us, moment)
         })

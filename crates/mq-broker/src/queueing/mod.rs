@@ -38,7 +38,7 @@ use crate::metadata::change_metadata;
 use futures::FutureExt;
 use mq_model::controller::{self, QueueAction, QueueChange};
 use mq_model::image::{DeclaredQueue, Image, QueueInfo};
-use mq_model::queues::{ConsumerId, Operation, Pull, Pulled, Reply};
+use mq_model::queues::{Ack, ConsumerId, Operation, POSTPONEMENT, Pull, Pulled, Reply, Verdict};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
 use std::sync::Arc;
@@ -94,6 +94,19 @@ impl Queues {
     /// failed.
     pub(crate) fn interrupts_consumers(&self) -> bool {
         *self.is_stop_expected.borrow() || self.node.condition().withdrawal().is_some()
+    }
+
+    /// Checks that the leaders can carry out an ack. A postponement is stored like any delay, so it needs only upgraded brokers,
+    /// and works while an operator keeps the level low to be able to roll back.
+    pub(crate) fn check_known(&self, ack: &Ack) -> Result<(), Error> {
+        if ack.verdict() != Verdict::Postpone {
+            return Ok(());
+        }
+        let image = self.node.images.current();
+        if image.brokers.values().all(|info| info.levels.newest >= POSTPONEMENT.level) {
+            return Ok(());
+        }
+        image.require(POSTPONEMENT)
     }
 
     /// Makes any change but the deletion of one queue, which [`Queues::delete_queue`] does.

@@ -17,18 +17,22 @@ use crate::api::Error;
 use feed::Feed;
 use futures::future::join_all;
 use held_locks::ConsumerLocks;
-use mq_model::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
+use mq_model::queues::{Ack, ConsumerId, Delivery, LostLock, Role, Token, Verdict};
 use mq_node::NO_LEADER;
 use mq_queues::client::consumer::{AckResult, Consumer};
 use mq_queues::client::credit::PULL_BYTES_MAX;
 use mq_types::batch::Record;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Duration, Instant, sleep_until, timeout_at};
+use tokio::time::{Duration, Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+
+/// How long a session that resumes with running jobs waits for the leaders before it starts. A leader may be frozen, and the
+/// worker would give up this broker too.
+const RESUME_WAIT: Duration = Duration::from_secs(1);
 
 /// A consumer. Dropping it closes it in the background.
 pub struct Subscription {
@@ -46,6 +50,8 @@ struct Shared {
     state: Mutex<State>,
     /// Wakes all who wait for the state to change.
     changed: Notify,
+    /// Wakes [`Subscription::until_lost`], which most changes do not concern.
+    has_lost: Notify,
     /// Ends the pulls for records.
     cancelled: CancellationToken,
     /// Ends the tasks of the feeds.
@@ -61,6 +67,8 @@ struct State {
     /// By the queue's id and the partition.
     feeds: BTreeMap<(u64, u32), Arc<Feed>>,
     pulled: VecDeque<Locked>,
+    /// The lost locks that a worker has not been told of, as the leaders have listed them. No list is empty.
+    lost: Vec<(LockOrigin, Vec<LostLock>)>,
     /// Whether a session outlives the consumer.
     is_resumable: bool,
     /// `None` if memory is ample.
@@ -84,6 +92,20 @@ impl State {
 
         let deliveries = Vec::from_iter(first.deliveries.drain(..count));
         (count > 0).then(|| Locked { from: first.from.clone(), deliveries, ..*first })
+    }
+
+    /// Some lost locks of one partition. Those of records that the client has yet to take wait for that.
+    fn take_lost(&mut self) -> Option<(LockOrigin, Vec<LostLock>)> {
+        let pulled = &self.pulled;
+        let taken = self.lost.iter_mut().find_map(|(origin, lost)| {
+            let of_origin = pulled.iter().filter(|locked| LockOrigin::of(&locked.from) == *origin);
+            let untaken =
+                BTreeSet::from_iter(of_origin.flat_map(|locked| &locked.deliveries).map(|it| it.token));
+            let taken = Vec::from_iter(lost.extract_if(.., |lost| !untaken.contains(&lost.token)));
+            (!taken.is_empty()).then_some((*origin, taken))
+        });
+        self.lost.retain(|(_, lost)| !lost.is_empty());
+        taken
     }
 
     fn count_locks(&mut self) {
@@ -118,6 +140,7 @@ impl Subscription {
             shared_credit: shared_credit.clone(),
             feeds: BTreeMap::new(),
             pulled: VecDeque::new(),
+            lost: Vec::new(),
             consumer_locks: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
         };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
@@ -130,6 +153,7 @@ impl Subscription {
             default_lock_ms: worker.as_ref().map(|worker| worker.default_lock_ms),
             state: Mutex::new(state),
             changed: Notify::new(),
+            has_lost: Notify::new(),
             cancelled: CancellationToken::new(),
             closed: CancellationToken::new(),
             is_stop_expected,
@@ -148,11 +172,7 @@ impl Subscription {
             }
         }
         if role != Role::Holder {
-            let announced = join_all(feeds.iter().map(|feed| feed.announce(&shared))).await;
-            let mut errors = announced.into_iter().filter_map(Result::err);
-            if let Some(error) = errors.find(|error| !error.reason().is_transient()) {
-                return Err(error);
-            }
+            shared.announce_start(&feeds).await?;
         }
         feeds.into_iter().for_each(|feed| feed.spawn(&shared));
         Ok(subscription)
@@ -307,21 +327,36 @@ impl Subscription {
         }
     }
 
+    /// Waits until locks of a worker have ended without an ack. Their records were returned by [`Subscription::next`], or
+    /// named when the session was resumed. Nothing is lost if the future is dropped.
+    pub async fn until_lost(&self) -> (LockOrigin, Vec<LostLock>) {
+        loop {
+            if let Some(lost) = self.shared.state.lock().take_lost() {
+                return lost;
+            }
+            self.shared.has_lost.notified().await;
+        }
+    }
+
     /// Queues an ack, which is sent in the background, and again to the next leader. The future says when it is durable,
     /// and which locks were lost; it need not be awaited.
     pub fn acknowledge(
         &self,
         of: &QueuePartition,
-        ack: Ack,
+        mut ack: Ack,
     ) -> impl Future<Output = Result<Vec<Token>, Error>> + Send + use<> {
+        // A worker forgets a record that it has answered, which would stay locked if the ack were only refused.
+        let allowed = self.shared.session.parts.queues.check_known(&ack);
+        if allowed.is_err() {
+            ack = Ack::new(Verdict::Return, ack.tokens);
+        }
+
         let feed = self.shared.state.lock().feeds.get(&(of.queue.id, of.partition)).cloned();
         let answer = feed.map(|feed| feed.acknowledge(&self.shared, ack));
         async move {
             let problem = "the consumer does not read this partition".to_owned();
-            answer
-                .ok_or(Error::InvalidRequest { field: "lock_token", problem })?
-                .await
-                .unwrap_or(Err(NO_LEADER))
+            let answer = answer.ok_or(Error::InvalidRequest { field: "lock_token", problem })?;
+            allowed.and(answer.await.unwrap_or(Err(NO_LEADER)))
         }
     }
 
@@ -374,6 +409,16 @@ impl Shared {
 
     fn instant(&self, at_ms: u64) -> Instant {
         self.started_at + Duration::from_millis(at_ms)
+    }
+
+    /// Makes a new consumer known to its leaders. The feeds try again where that fails or takes too long.
+    async fn announce_start(&self, feeds: &[Arc<Feed>]) -> Result<(), Error> {
+        let has_running_jobs = self.state.lock().consumer.has_adopted_locks();
+        let wait = if has_running_jobs { RESUME_WAIT } else { Duration::MAX };
+        let announced = join_all(feeds.iter().map(|feed| timeout(wait, feed.announce(self)))).await;
+
+        let mut errors = announced.into_iter().flatten().filter_map(Result::err);
+        errors.find(|error| !error.reason().is_transient()).map_or(Ok(()), Err)
     }
 
     /// Waits until the client has answered the suspect that it holds alone, or the time for that is up.

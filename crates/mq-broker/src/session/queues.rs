@@ -233,6 +233,8 @@ impl QueueCalls<'_> {
     /// As for [`QueueCalls::describe`]. The call may be repeated.
     pub async fn acknowledge(self, of: &QueuePartition, acks: Vec<Ack>) -> Result<Vec<Token>, Error> {
         self.authorize_on(of, Read, Read)?;
+        self.client
+            .count_if_error(acks.iter().try_for_each(|ack| self.client.parts.queues.check_known(ack)))?;
         let reply = self.call(of, Operation::Acknowledge(Acknowledge { acks })).await?;
         let lost: Tokens = reply.try_into()?;
         Ok(lost.tokens)

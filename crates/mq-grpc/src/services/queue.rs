@@ -3,6 +3,7 @@
 mod acks;
 mod discards;
 pub(super) mod messages;
+mod notices;
 mod pull;
 mod results;
 mod start;

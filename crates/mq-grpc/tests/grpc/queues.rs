@@ -318,8 +318,12 @@ async fn an_ack_with_a_delay_that_its_action_cannot_honour_is_refused() {
     running.append("t", 0, &["job"]).await;
     let held = running.pull("t", 1).await;
 
-    for action in [AckAction::Return, AckAction::Accept, AckAction::Reject] {
-        let acks = vec![v1::Ack { delay_ms: Some(60_000), ..ack(action, &held) }];
+    let delayed = [AckAction::Return, AckAction::Accept, AckAction::Reject, AckAction::Postpone]
+        .map(|action| v1::Ack { delay_ms: Some(60_000), ..ack(action, &held) });
+    let postponed = [(AckAction::Release, 60_000), (AckAction::Postpone, -1)]
+        .map(|(action, postpone_ms)| v1::Ack { postpone_ms, ..ack(action, &held) });
+    for wrong in delayed.into_iter().chain(postponed) {
+        let acks = vec![wrong];
         let refused = running.queues().acknowledge(v1::AcknowledgeRequest { group: "g".into(), acks }).await;
         assert_refused(&refused.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
     }

@@ -61,6 +61,11 @@ impl Worker {
     }
 }
 
+fn lost(deliveries: &[v1::Delivery], cause: v1::LossCause) -> Event {
+    let lock_tokens = deliveries.iter().map(|delivery| delivery.lock_token.clone()).collect();
+    Event::Lost(v1::WorkLost { lock_tokens, cause: cause.into() })
+}
+
 async fn with_records(count: usize) -> Connected {
     let running = start().await;
     running.create("t", 1).await;
@@ -84,7 +89,9 @@ async fn a_session_moves_to_another_broker_with_the_jobs_that_it_names() {
     };
     let second = Worker::open(&brokers[1], resume).await.unwrap();
     assert_eq!(shown(&brokers[2].pull("t", 1).await), [(1, 1, true)]);
-    assert_eq!(Worker::open(&brokers[2], resume).await.err().as_deref(), Some("INVALID_REQUEST"));
+    // If a leader is slow, the refusal follows `started`.
+    let stale = async { Worker::open(&brokers[2], resume).await?.next().await };
+    assert_eq!(stale.await.err().as_deref(), Some("INVALID_REQUEST"));
 
     second.send(Action::Close(v1::WorkClose::default())).await;
     assert_eq!(shown(&brokers[2].pull("t", 1).await), [(0, 2, true)]);
@@ -156,6 +163,7 @@ async fn a_worker_that_hangs_loses_its_job_and_is_sent_no_other() {
     let running = with_records(2).await;
     let mut worker = Worker::open(&running, |start| start.hold_ms = 100).await.unwrap();
     let held = worker.locked().await.deliveries;
+    assert_eq!(worker.next().await, Ok(lost(&held, v1::LossCause::TimedOut)));
     wait_for(&running, |it| it.ready_count == 2).await;
     assert_eq!(running.describe_queue("t").await.delivered_count, 1);
 
@@ -189,6 +197,7 @@ async fn a_silent_worker_loses_its_stream_and_an_operator_can_release_its_lock()
     worker.locked().await;
     let heartbeat = v1::WorkHeartbeat { timeout_ms: Some(100) };
     worker.send(Action::Heartbeat(heartbeat)).await;
+    assert_eq!(worker.next().await, Ok(Event::Alive(v1::WorkAlive {})));
     assert_eq!(within(worker.responses.message()).await.unwrap_err().code(), tonic::Code::Unavailable);
 
     let request = v1::ReleaseLocksRequest { topic: "t".into(), group: "g".into(), ..Default::default() };
@@ -213,5 +222,70 @@ async fn invalid_options_are_refused() {
     for change in changes {
         assert_eq!(Worker::open(&running, change).await.err().as_deref(), Some("INVALID_REQUEST"));
     }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_busy_worker_learns_of_lost_locks_on_any_broker_and_after_resuming() {
+    let brokers = start_three().await;
+    create(&brokers, "t", 3).await;
+    for (offset, running) in (0..).zip(&brokers) {
+        if offset > 0 {
+            running.append("t", 0, &["job"]).await;
+        }
+        let session_id = format!("the session on broker {offset}");
+        let mut worker =
+            Worker::open(running, |start| start.session_id.clone_from(&session_id)).await.unwrap();
+        let held = worker.locked().await.deliveries;
+
+        let cancel =
+            v1::CancelRequest { topic: "t".into(), group: "g".into(), partition: 0, offsets: vec![offset] };
+        brokers[0].queues().cancel(cancel).await.unwrap();
+        assert_eq!(worker.next().await, Ok(lost(&held, v1::LossCause::Cancelled)));
+
+        drop(worker);
+        let resume = |start: &mut v1::WorkStart| {
+            start.session_id = session_id;
+            start.stream_number = 1;
+            start.held_lock_tokens = vec![held[0].lock_token.clone()];
+        };
+        let mut worker = Worker::open(&brokers[0], resume).await.unwrap();
+        let Ok(Event::Lost(gone)) = worker.next().await else { panic!("the lock is not reported") };
+        assert_eq!(gone.lock_tokens, [held[0].lock_token.clone()]);
+
+        worker.acknowledge(AckAction::Return, &held).await;
+        assert!(matches!(worker.next().await, Ok(Event::Acked(result)) if result.failures.is_empty()));
+        worker.send(Action::Close(v1::WorkClose::default())).await;
+        assert_eq!(worker.next().await, Err("the end".to_owned()));
+    }
+}
+
+#[tokio::test]
+async fn heartbeats_are_answered_while_acks_and_a_stop_wait_for_a_leader() {
+    let mut brokers = start_three().await;
+    let (_, only_replica) = create(&brokers, "t", 1).await;
+    let leader = brokers.remove(only_replica);
+    let mut worker = Worker::open(&brokers[0], |_| {}).await.unwrap();
+    let held = worker.locked().await.deliveries;
+    leader.stop().await;
+
+    worker.acknowledge(AckAction::Accept, &held).await;
+    worker.send(Action::Stop(v1::StreamingPullStop {})).await;
+    worker.send(Action::Heartbeat(v1::WorkHeartbeat::default())).await;
+    assert_eq!(worker.next().await, Ok(Event::Alive(v1::WorkAlive {})));
+}
+
+#[tokio::test]
+async fn a_postponed_job_makes_room_and_uses_no_attempt() {
+    let running = with_records(2).await;
+    let mut worker = Worker::open(&running, |start| start.max_outstanding_records = 1).await.unwrap();
+    let mut held = worker.locked().await.deliveries;
+    for (postpone_ms, next) in [(i64::MAX, (1, 1, false)), (1, (1, 1, true))] {
+        let acks = vec![v1::Ack { postpone_ms, ..ack(AckAction::Postpone, &held) }];
+        worker.send(Action::Ack(v1::StreamingAck { correlation_id: 1, acks })).await;
+        held = worker.locked().await.deliveries;
+        assert_eq!(shown(&held), [next]);
+    }
+    assert_eq!(running.counts("t").await, [0, 1, 1, 0]);
     running.stop().await;
 }

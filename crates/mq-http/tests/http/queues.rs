@@ -60,7 +60,34 @@ async fn an_option_of_an_ack_is_refused_without_its_action() {
     ack(json!({"renew": held, "delay_ms": 600_000})).await.refused(400, "delay_ms");
     ack(json!({"return": held, "delay_ms": 600_000})).await.refused(400, "delay_ms");
     ack(json!({"release": held, "lock_ms": 600_000})).await.refused(400, "lock_ms");
+    ack(json!({"release": held, "postpone_ms": 600_000})).await.refused(400, "postpone_ms");
+    ack(json!({"postpone": held})).await.refused(400, "postpone_ms");
     // A script may send the same fields each time.
     ack(json!({"accept": held, "release": [], "delay_ms": 600_000})).await.ok();
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_postponement_uses_no_attempt_and_the_last_release_leaves_its_reason() {
+    let server = start().await;
+    server.append(0, "job").await;
+    let queue = json!({"topic": "t", "group": "g"});
+    server
+        .call(
+            "QueueService/ConfigureQueue",
+            json!({"topic": "t", "group": "g", "set": {"attempts.max": "1"}}),
+        )
+        .await;
+    let pull = async || {
+        server.post("/v1/queues/t/g/pull?wait_ms=50000&lock_ms=99000", "").await.ok()["records"][0].clone()
+    };
+    let ack = async |body: serde_json::Value| server.post("/v1/queues/t/g/ack", body.to_string()).await.ok();
+
+    ack(json!({"postpone": [pull().await["lock_token"]], "postpone_ms": 1})).await;
+    ack(json!({"release": [pull().await["lock_token"]], "reason": "no route to host"})).await;
+    assert_eq!(
+        server.call("QueueService/Peek", queue).await["records"][0]["deathReason"],
+        "no route to host"
+    );
     server.stop().await;
 }

@@ -21,9 +21,12 @@ use mq_model::queues::{
 };
 use mq_types::planted;
 
-/// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the time between two
-/// renewals of a lease, so the first renewal says it.
+/// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the longest time between
+/// two renewals of a lease, so a renewal says it by then.
 pub const STALL_MS: u64 = 2_500;
+/// How often a worker without room asks a partition in which it holds locks whether it has lost any, in ms. A worker with room
+/// has a waiting pull, which the leader ends instead. Shorter jobs make room in time, and cause no such request.
+const LOSS_CHECK_MS: u64 = 1_000;
 /// By how many records a consumer without acks may lag before limits of length and time apply to those that wait.
 const AUTO_ACK_PREFETCH: Credit = Credit { records: 65_536, ..Credit::UNLIMITED };
 /// The most records of the credit that one pull reserves.
@@ -248,9 +251,14 @@ impl<W> Consumer<W> {
 
     /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock ends.
     pub fn idle_ms_max(&self, feed: FeedId, now_ms: u64) -> u64 {
-        let ends_ms =
-            if self.expired_locks_keep_credit() { None } else { self.holder(feed).next_expiry_ms() };
-        ends_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms)).min(PULL_WAIT_MS_MAX.into())
+        let holder = self.holder(feed);
+        if self.is_worker() {
+            return if holder.is_empty() { PULL_WAIT_MS_MAX.into() } else { LOSS_CHECK_MS };
+        }
+        holder
+            .next_expiry_ms()
+            .map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms))
+            .min(PULL_WAIT_MS_MAX.into())
     }
 
     /// Forgets the locks that have expired. Returns whether the feed's leader must keep hearing of the consumer.
@@ -262,6 +270,7 @@ impl<W> Consumer<W> {
     /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
     pub fn sending(&mut self, feed: FeedId, pull: &Pull, is_broker_stopping: bool) -> Pull {
         let has_lost_leader = self.failure.as_ref().is_some_and(|error| error.reason().is_transient());
+        let follows_locks = self.is_worker();
         let has_other_feeds = self.holding_count > usize::from(!self.holder(feed).is_empty());
 
         let feed = &mut self.feeds[feed.0];
@@ -272,6 +281,7 @@ impl<W> Consumer<W> {
             is_finishing: self.is_finishing,
             session: self.session,
             is_detached: self.is_detached,
+            follows_locks,
             ..feed.holder.presence(self.role)
         };
 
@@ -281,13 +291,13 @@ impl<W> Consumer<W> {
         Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..*pull }
     }
 
-    /// A worker's records use credit until they are acknowledged: one that hangs would let each further record expire too.
-    fn expired_locks_keep_credit(&self) -> bool {
+    fn is_worker(&self) -> bool {
         self.pace.is_some()
     }
 
+    /// A worker's records use credit until they are acknowledged: one that hangs would let each further record expire too.
     fn forget_expired(&mut self, feed: FeedId, now_ms: u64) {
-        if !self.expired_locks_keep_credit() {
+        if !self.is_worker() {
             self.change_holder(feed, |holder| holder.expire(now_ms));
         }
     }
@@ -305,7 +315,7 @@ impl<W> Consumer<W> {
 
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = pulled.is_unknown;
-        if feed.wants_records && !pulled.is_unknown {
+        if feed.wants_records && !pulled.is_unknown && pulled.lost.is_empty() {
             feed.has_more = pulled.has_more;
         }
     }

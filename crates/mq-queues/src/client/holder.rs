@@ -34,6 +34,8 @@ struct Held {
     expires_ms: u64,
     uses_credit: bool,
     is_adopted: bool,
+    /// A lost lock is not named to a new leader, which might grant it again after its handler was told to stop.
+    is_lost: bool,
 }
 
 impl Holder {
@@ -45,7 +47,8 @@ impl Holder {
     /// What the next pull says. The reply to the one before must not be used any more.
     pub fn presence(&mut self, role: Role) -> Presence {
         self.sequence += 1;
-        let held = (!self.is_known).then(|| Tokens { tokens: self.held.keys().copied().collect() });
+        let valid = self.held.iter().filter(|(_, held)| !held.is_lost).map(|(token, _)| *token);
+        let held = (!self.is_known).then(|| Tokens { tokens: valid.collect() });
         let label = if self.is_known { String::new() } else { self.label.clone() };
         let Holder { consumer, sequence, answered, .. } = *self;
         Presence { consumer, sequence, answered, role: role.into(), held, label, ..Presence::default() }
@@ -58,12 +61,24 @@ impl Holder {
         let (lock_ms, expires_ms) = (pulled.lock_ms, now_ms + u64::from(pulled.lock_ms));
         for delivery in &pulled.deliveries {
             let size_bytes = delivery.size_bytes;
-            let held = Held { size_bytes, lock_ms, expires_ms, uses_credit: true, is_adopted: false };
+            let held = Held {
+                size_bytes,
+                lock_ms,
+                expires_ms,
+                uses_credit: true,
+                is_adopted: false,
+                is_lost: false,
+            };
             let replaced = self.held.insert(delivery.token, held);
             self.adopted_count -= usize::from(replaced.is_some_and(|held| held.is_adopted));
             self.used.replace_part(Credit::NONE, Credit { records: 1, bytes: size_bytes.into() });
             self.expire_by(expires_ms);
         }
+    }
+
+    /// Notes that a lock has ended without an ack. Returns false if that was known.
+    pub(super) fn lose(&mut self, token: Token) -> bool {
+        self.held.get_mut(&token).is_none_or(|held| !std::mem::replace(&mut held.is_lost, true))
     }
 
     /// Takes over locks whose sizes and deadlines only the leader knows.
@@ -76,6 +91,7 @@ impl Holder {
                 expires_ms: u64::MAX,
                 uses_credit: true,
                 is_adopted: true,
+                is_lost: false,
             };
             if self.held.insert(*token, held).is_none() {
                 self.used.records += 1;
@@ -96,7 +112,7 @@ impl Holder {
                     self.expire_by(expires_ms);
                 }
                 Verdict::Accept | Verdict::Reject => give_back(&mut self.used, held),
-                Verdict::Release | Verdict::Return | Verdict::Unsent => {}
+                Verdict::Release | Verdict::Return | Verdict::Postpone | Verdict::Unsent => {}
             }
         }
     }

@@ -6,6 +6,7 @@
 
 use super::consumers::Departure;
 use super::context::TurnContext;
+use super::lookahead::Known;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
@@ -13,8 +14,8 @@ use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
 use crate::isolation::{Isolation, Stagger};
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, Status,
-    Token, Tokens, Verdict,
+    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, LossCause,
+    Status, Token, Tokens, Verdict,
 };
 use mq_types::Offset;
 use std::collections::BTreeSet;
@@ -24,6 +25,11 @@ use std::ops::Range;
 const REASON_CHARS_MAX: usize = 200;
 /// When a client should try again to cancel a record while the backlog is full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
+/// The end of the year 9999, in ms since the Unix epoch. The API's timestamps cannot show a later due time.
+const DUE_MS_MAX: i64 = 253_402_300_799_999;
+/// The reasons of dead letters whose last attempt has ended without a verdict.
+const TIMED_OUT: &str = "the consumer did not answer before its lock expired";
+pub(super) const DISCONNECTED: &str = "the consumer disconnected without answering";
 
 impl Queue {
     /// Carries out acks, and returns the tokens whose locks are lost.
@@ -67,6 +73,12 @@ impl Queue {
             }
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
+        if let Some(lock) = &lock
+            && matches!(verdict, Verdict::Release | Verdict::Return | Verdict::Postpone)
+        {
+            self.note_last_holder(lock);
+        }
+
         let is_being_settled = taken.as_ref().and_then(TakenRecord::outcome) == Some(Outcome::Settled);
         match (verdict, lock) {
             (Verdict::Accept | Verdict::Reject, None)
@@ -74,14 +86,7 @@ impl Queue {
             {
                 return false;
             }
-            (Verdict::Accept, _) => {
-                if let Some(known) = taken.and_then(|taken| taken.known).filter(|_| lock.is_some()) {
-                    let age_ms = context.now.wall_ms.saturating_sub(known.appended_at_ms);
-                    self.totals.count_ack(age_ms.max(0).cast_unsigned());
-                }
-                self.isolation.has_success |= lock.is_some_and(|lock| lock.is_suspect);
-                self.change(offset, Change::Settle(()), context);
-            }
+            (Verdict::Accept, _) => self.accept(offset, lock, taken.and_then(|taken| taken.known), context),
             (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
             // The delivery has ended without failing, or this rejection is repeated after a redrive.
             (Verdict::Reject, None)
@@ -99,16 +104,57 @@ impl Queue {
             (Verdict::Renew, None) => return false,
             (Verdict::Release, Some(_)) if !ack.is_implied => self.release(token, ack, reason, context),
             (Verdict::Release, Some(lock)) if token.term == context.term.0 => {
-                self.fail_unanswered(lock, ack.delay_ms, context);
+                self.fail_unanswered(lock, ack.delay_ms, DISCONNECTED, context);
             }
             (Verdict::Release | Verdict::Return, Some(_)) => self.give_back(offset, context),
+            (Verdict::Postpone, Some(_)) => self.postpone(offset, ack.postpone_ms, context),
             (Verdict::Unsent, Some(_)) => {
                 self.put_back(offset, backlog, false);
                 self.credit.restore(1);
             }
-            (Verdict::Release | Verdict::Return | Verdict::Unsent, None) => {}
+            (Verdict::Release | Verdict::Return | Verdict::Postpone | Verdict::Unsent, None) => {}
         }
         true
+    }
+
+    /// Settles a record that is done. Without a lock, the ack is a late one.
+    fn accept(
+        &mut self,
+        offset: Offset,
+        lock: Option<Lock>,
+        known: Option<Known>,
+        context: &mut TurnContext<'_>,
+    ) {
+        if let Some(lock) = lock {
+            self.isolation.has_success |= lock.is_suspect;
+            if let Some(known) = known {
+                let age_ms = context.now.wall_ms.saturating_sub(known.appended_at_ms);
+                self.totals.count_ack(age_ms.max(0).cast_unsigned());
+            }
+        }
+        self.change(offset, Change::Settle(()), context);
+    }
+
+    /// Parks a locked record without counting an attempt.
+    fn postpone(&mut self, offset: Offset, delay_ms: u64, context: &mut TurnContext<'_>) {
+        let delay_ms =
+            DUE_MS_MAX.saturating_sub(context.now.wall_ms).min(delay_ms.try_into().unwrap_or(i64::MAX));
+        let delay_ms = if mq_types::planted!("postponement_ignored") { 0 } else { delay_ms };
+        let deferral = Deferral {
+            counts_return: true,
+            has_failed: mq_types::planted!("postponement_counts_an_attempt"),
+            ..self.deferral_by(offset, delay_ms, context)
+        };
+        self.change(offset, Change::Defer(deferral), context);
+    }
+
+    /// Notes who should not get a record again. A single consumer has no alternative.
+    fn note_last_holder(&mut self, lock: &Lock) {
+        if let Some(consumer) = self.consumers.owner(lock.owner)
+            && !self.config.has_single_consumer
+        {
+            self.retries.note(Offset(lock.token.offset), consumer.identity());
+        }
     }
 
     /// Whether a worker may have a token for this record, which is not locked.
@@ -150,10 +196,14 @@ impl Queue {
     /// Ends the locks of these records, or all locks, for an operator. Returns their number.
     pub(super) fn release_locks(&mut self, offsets: &[u64], context: &mut TurnContext<'_>) -> u64 {
         let named = BTreeSet::from_iter(offsets);
-        let locked = self.taken.locks().map(|lock| lock.token.offset);
-        let released = Vec::from_iter(locked.filter(|offset| named.is_empty() || named.contains(offset)));
-        for offset in &released {
-            self.give_back(Offset(*offset), context);
+        let is_named = |lock: &Lock| named.is_empty() || named.contains(&lock.token.offset);
+        let released = Vec::from_iter(self.taken.locks().copied().filter(is_named));
+        for lock in &released {
+            if !mq_types::planted!("released_lock_not_reported") {
+                self.consumers.note_loss(lock, LossCause::Other);
+            }
+            self.note_last_holder(lock);
+            self.give_back(Offset(lock.token.offset), context);
             self.paused_until = context.entry;
         }
         released.len() as u64
@@ -169,11 +219,14 @@ impl Queue {
     pub(super) fn expire_locks(&mut self, context: &mut TurnContext<'_>) {
         self.count_held();
         for lock in self.taken.expired(context.now_ms()) {
+            self.consumers.note_loss(&lock, LossCause::TimedOut);
+            self.note_last_holder(&lock);
+
             let detached_by = self.consumers.owner(lock.owner).and_then(|consumer| consumer.detached_by);
             if lock.is_excused || detached_by == Some(Departure::Interruption) {
                 self.give_back(Offset(lock.token.offset), context);
             } else {
-                self.fail_unanswered(lock, None, context);
+                self.fail_unanswered(lock, None, TIMED_OUT, context);
             }
         }
     }
@@ -198,6 +251,7 @@ impl Queue {
         &mut self,
         lock: Lock,
         delay_ms: Option<u32>,
+        reason: &str,
         context: &mut TurnContext<'_>,
     ) {
         let offset = Offset(lock.token.offset);
@@ -218,7 +272,7 @@ impl Queue {
         // Only the leader that has delivered a record knows what it was delivered with.
         let is_own = (is_alone && lock.token.term == context.term.0) || self.delivers_check_backs;
         let failure = if is_own { Failure::Own } else { Failure::Shared { is_behind } };
-        self.fail(lock.token, failure, delay_ms, "", context);
+        self.fail(lock.token, failure, delay_ms, reason, context);
     }
 
     /// Counts the delivery of a locked record as failed. `reason` is kept if the record becomes a dead letter.
@@ -255,7 +309,12 @@ impl Queue {
     fn deferral(&self, token: Token, delay_ms: Option<u32>, context: &TurnContext<'_>) -> Deferral {
         let delay_ms =
             delay_ms.map_or_else(|| self.config.backoff_ms(token.attempts.saturating_add(1)), i64::from);
-        let known = self.taken.get(Offset(token.offset)).and_then(|taken| taken.known);
+        self.deferral_by(Offset(token.offset), delay_ms, context)
+    }
+
+    /// How a locked record comes again after this time.
+    fn deferral_by(&self, offset: Offset, delay_ms: i64, context: &TurnContext<'_>) -> Deferral {
+        let known = self.taken.get(offset).and_then(|taken| taken.known);
         // Without its key, a parked record could be overtaken. One that is ready and unread holds up all later ones.
         let may_park = known.is_some() || !self.config.has_key_order;
         let due_ms = (delay_ms > 0 && may_park).then(|| context.now.wall_ms.saturating_add(delay_ms));
@@ -273,7 +332,12 @@ impl Queue {
                 "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
             return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
         }
-        open.iter().for_each(|(offset, _)| self.change(*offset, Change::Settle(()), context));
+        for (offset, _) in &open {
+            if let Some(lock) = self.taken.get(*offset).and_then(TakenRecord::lock) {
+                self.consumers.note_loss(lock, LossCause::Cancelled);
+            }
+            self.change(*offset, Change::Settle(()), context);
+        }
         for offset in offsets.iter().copied().map(Offset).filter(|offset| *offset < end) {
             self.forget_discard(offset, context);
         }

@@ -1,8 +1,9 @@
 //! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
-use super::taken::{HeldChange, Owner, TakenRecords};
+use super::losses::Losses;
+use super::taken::{HeldChange, Lock, Owner, TakenRecords};
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
-use mq_model::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Session, Token};
+use mq_model::queues::{ConsumerId, LEASE_MS, LossCause, LostLock, Prefetch, Role, Session, Token};
 use mq_types::{BrokerId, Offset};
 use rangemap::RangeSet;
 use std::cmp::Reverse;
@@ -16,6 +17,13 @@ pub(super) enum Departure {
     OfClient,
     /// A broker has stopped or failed, or the session continues with another consumer.
     Interruption,
+}
+
+/// The client behind a consumer. A session stays the same client on each of its streams.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Identity {
+    Session { id: u64 },
+    Consumer { slot: u64 },
 }
 
 #[derive(Default)]
@@ -44,9 +52,19 @@ pub(super) struct Consumer {
     pub(super) session: Option<Session>,
     /// Set while the consumer only keeps the locks of a session without a stream.
     pub(super) detached_by: Option<Departure>,
+    /// See [`mq_model::queues::Presence::follows_locks`].
+    pub(super) follows_locks: bool,
+    pub(super) losses: Losses,
 }
 
 impl Consumer {
+    pub(super) fn identity(&self) -> Identity {
+        match self.session {
+            Some(Session { id, .. }) => Identity::Session { id },
+            None => Identity::Consumer { slot: self.consumer_slot },
+        }
+    }
+
     /// How many more records it could take. A pull may overtake the acks that have made room for it.
     pub(super) fn credit(&self) -> u64 {
         let has_room = is_subscriber(self.role) && self.held_bytes < self.prefetch.bytes;
@@ -107,6 +125,8 @@ pub(super) struct Consumers {
     exclusive: Option<ConsumerId>,
     /// No lease ends before this time.
     next_lease_end_ms: u64,
+    /// The consumers that have lost locks in this turn. Their pulls must not go on waiting.
+    pub(super) with_new_losses: BTreeSet<ConsumerId>,
 }
 
 fn is_subscriber(role: Role) -> bool {
@@ -196,6 +216,16 @@ impl Consumers {
     pub(super) fn owner_mut(&mut self, owner: Owner) -> Option<&mut Consumer> {
         let Owner::Consumer(consumer_slot) = owner else { return None };
         self.all.get_mut(self.slots.get(&consumer_slot)?)
+    }
+
+    /// Notes that a lock ends without an ack, if its owner wants to know.
+    pub(super) fn note_loss(&mut self, lock: &Lock, cause: LossCause) {
+        let Owner::Consumer(consumer_slot) = lock.owner else { return };
+        let Some(consumer) = self.owner_mut(lock.owner).filter(|consumer| consumer.follows_locks) else {
+            return;
+        };
+        consumer.losses.add(LostLock { token: lock.token, cause: cause.into() });
+        self.with_new_losses.insert(self.slots[&consumer_slot]);
     }
 
     /// Changes a consumer, and keeps the sums of credit in step.

@@ -9,14 +9,16 @@
 //!     '-------------------------------------------------'--next consumer--> the named locks move, and the others end
 //! ```
 
+use super::acks::DISCONNECTED;
 use super::consumers::Departure;
 use super::context::TurnContext;
 use super::kept_locks::time_left_ms;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Owner, TakenRecord};
 use mq_model::api::{Error, invalid};
-use mq_model::queues::{ConsumerId, LEASE_MS, Presence, Pull, Role, Session, Token};
+use mq_model::queues::{ConsumerId, LEASE_MS, LossCause, LostLock, Presence, Pull, Role, Session, Token};
 use mq_types::{Offset, planted};
+use std::collections::BTreeMap;
 
 /// Takes a consumer's sign of life. Returns false if it is late, or if the consumer must first name its locks.
 pub(super) fn renew(
@@ -40,6 +42,8 @@ pub(super) fn renew(
     let consumer = queue.consumers.renew_lease(id, role, presence.priority, context.now_ms());
     let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
     let last_locks = std::mem::take(&mut consumer.last_locks);
+    consumer.losses.confirm(is_reply_lost);
+    consumer.follows_locks = presence.follows_locks;
     consumer.has_other_records = presence.has_other_records;
     if last_sequence.is_none() {
         consumer.label = presence.label;
@@ -93,7 +97,7 @@ fn predecessor(queue: &Queue, id: ConsumerId, session: Session) -> Result<Option
     Ok(Some(other))
 }
 
-/// Gives a consumer the locks that it names, if they are those of its predecessor or of an earlier leader.
+/// Gives a consumer the locks that it names, if they are those of its predecessor or of an earlier leader. The others are lost.
 fn take_over(
     queue: &mut Queue,
     id: ConsumerId,
@@ -108,6 +112,10 @@ fn take_over(
 
     let owner = Owner::Consumer(queue.consumers.all[&id].consumer_slot);
     let previous_owner = predecessor.map(|id| Owner::Consumer(queue.consumers.all[&id].consumer_slot));
+    let previous = previous_owner.and_then(|owner| queue.consumers.owner_mut(owner));
+    let losses = previous.map(|consumer| consumer.losses.take()).unwrap_or_default();
+    let causes = BTreeMap::from_iter(losses.iter().map(|lost: &LostLock| (lost.token, lost.cause())));
+
     for token in tokens {
         let offset = Offset(token.offset);
         if let Some(&lock) = queue.lock_of(token).filter(|lock| Some(lock.owner) == previous_owner) {
@@ -119,6 +127,9 @@ fn take_over(
         let kept_ms = kept.map_or(0, |kept| time_left_ms(kept, context.now.wall_ms));
         let lock = Lock::new(token, owner, context.now_ms() + kept_ms.max(pull.lock_ms.into()));
         queue.claim(Lock { is_kept: pull.keeps_locks, ..lock }, context);
+        if queue.lock_of(token).is_none() {
+            queue.consumers.note_loss(&lock, causes.get(&token).copied().unwrap_or(LossCause::Other));
+        }
     }
     if let Some(predecessor) = predecessor {
         remove(queue, predecessor, Departure::Interruption, context);
@@ -160,7 +171,7 @@ fn remove(queue: &mut Queue, id: ConsumerId, departure: Departure, context: &mut
     queue.end_pull(Some(id), context);
     for lock in locks_of(queue, id) {
         match departure {
-            Departure::OfClient => queue.fail_unanswered(lock, Some(0), context),
+            Departure::OfClient => queue.fail_unanswered(lock, Some(0), DISCONNECTED, context),
             Departure::Interruption => queue.give_back(Offset(lock.token.offset), context),
         }
         queue.paused_until = context.entry;
@@ -199,6 +210,7 @@ pub(super) fn restore_locks(queue: &mut Queue, context: &mut TurnContext<'_>) {
         if let Some(session) = kept.session {
             let consumer = queue.consumers.renew_lease(stand_in(session), Role::Holder, 0, now_ms);
             "(a worker of the previous leader)".clone_into(&mut consumer.label);
+            consumer.follows_locks = true;
             lock.owner = Owner::Consumer(consumer.consumer_slot);
             let newest = consumer.session.map_or(session, |known| known.max(session));
             queue.consumers.set_session(stand_in(session), newest);

@@ -3,7 +3,7 @@
 //! No record is delivered before a *delivery bound* above it is committed. So the next leader knows which records may have been
 //! delivered, although most locks are not logged.
 
-use super::consumers::{CreditAbove, Receivers};
+use super::consumers::{Consumer, CreditAbove, Identity, Receivers};
 use super::context::{PREPARATION_MS_MAX, TurnContext};
 use super::credit::Moment;
 use super::leases;
@@ -52,6 +52,13 @@ impl Queue {
         if role == Some(Role::Gone) && (is_heard || !has_session) {
             return Ok(Some(Reply::Pulled(self.nothing(context))));
         }
+        let heard = consumer.filter(|_| is_heard).and_then(|id| self.consumers.all.get_mut(&id));
+        if let Some(heard) = heard.filter(|heard| !heard.losses.is_empty()) {
+            let lost = heard.losses.report();
+            context.reply(id, Reply::Pulled(Pulled { lost, is_inconclusive: true, ..self.nothing(context) }));
+            return Ok(None);
+        }
+
         let known = consumer.and_then(|id| self.consumers.all.get(&id));
         let is_detached = consumer.is_some() && known.is_none_or(|known| known.detached_by.is_some());
         let priority = known.map_or(0, |known| known.priority);
@@ -254,6 +261,7 @@ impl Queue {
         }
         let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));
         let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
+        let identity = consumer.map(Consumer::identity);
         let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
         let locked = |delivery: &Delivery| Lock {
             size_bytes: delivery.size_bytes,
@@ -264,7 +272,7 @@ impl Queue {
 
         let (mut deliveries, mut total_bytes) = (Vec::new(), 0);
         let mut later = None;
-        let mut next = Some(self.next_to_deliver(&mut later, context)?);
+        let mut next = Some(self.next_for(pull, identity, &mut later, context)?);
         while let Some(Head { offset, known, .. }) = next.filter(|head| {
             let fits =
                 deliveries.is_empty() || total_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
@@ -281,12 +289,15 @@ impl Queue {
             *context.last_lock = delivery.token.number;
             delivery.token = context.sign(self.id, delivery.token);
             self.hold(offset, Hold::Locked(locked(&delivery)), context);
-            self.credit.use_one();
-            self.totals.delivered += 1;
-            self.totals.redelivered += u64::from(delivery.is_redelivered);
+            self.count_delivery(&delivery);
             total_bytes += u64::from(delivery.size_bytes);
             deliveries.push(delivery);
-            next = self.next_to_deliver(&mut later, context);
+            next = self.next_for(pull, identity, &mut later, context);
+        }
+
+        let has_room = pull.records_max == 0 || deliveries.len() < pull.records_max as usize;
+        if let Some(head) = next.filter(|head| has_room && head.known.was_delivered) {
+            self.retries.offer(head.offset, identity, context.now_ms());
         }
 
         if let [only] = deliveries.as_slice()
@@ -305,6 +316,34 @@ impl Queue {
             consumer.last_locks.extend(pulled.deliveries.iter().map(|delivery| delivery.token));
         }
         Some(pulled)
+    }
+
+    fn count_delivery(&mut self, delivery: &Delivery) {
+        self.credit.use_one();
+        self.totals.delivered += 1;
+        if delivery.is_redelivered {
+            self.totals.redelivered += 1;
+            self.retries.forget(Offset(delivery.token.offset).alone());
+        }
+    }
+
+    /// The record to deliver next, unless this pull must leave it to others (`retries`). Only a subscriber does so, because
+    /// other callers would take an empty reply for an empty queue.
+    fn next_for(
+        &mut self,
+        pull: &WaitingPull,
+        identity: Option<Identity>,
+        later: &mut Later,
+        context: &mut TurnContext<'_>,
+    ) -> Option<Head> {
+        let head = self.next_to_deliver(later, context)?;
+        let is_passed_over = head.known.was_delivered
+            && !pull.is_of_holder
+            && identity.is_some_and(|who| {
+                let has_rival = self.pulls.count_of(pull.priority) > 1;
+                self.retries.passes_over(head.offset, who, has_rival, context.now_ms())
+            });
+        (!is_passed_over).then_some(head)
     }
 
     /// The delivery of a record with the next lock, still unsigned.

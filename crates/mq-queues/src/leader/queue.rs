@@ -9,7 +9,8 @@ use super::halves::finish_rollbacks;
 use super::kept_locks::LockKeeper;
 use super::leases;
 use super::lookahead::{Known, Lookahead};
-use super::taken::{Hold, Outcome, TakenRecords};
+use super::retries::Retries;
+use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
 use crate::QueueOfTopic;
@@ -20,7 +21,7 @@ use mq_model::Alarm;
 use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, Status, Totals};
+use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, LossCause, Status, Totals};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
 use std::collections::{BTreeSet, VecDeque};
@@ -83,6 +84,7 @@ pub(super) struct Queue {
     pub(super) consumers: Consumers,
     pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
+    pub(super) retries: Retries,
     /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
     pub(super) isolation: Isolation,
     /// What batch pulls wait for after a merged batch has failed at the delivery limit.
@@ -106,6 +108,8 @@ pub(super) struct Queue {
     /// Nothing is delivered until this entry is applied, which changes what comes next.
     pub(super) paused_until: Index,
     pub(super) is_scanning: bool,
+    /// Whether an ack of this turn waits for a scan.
+    pub(super) is_key_awaited: bool,
     /// The offsets in which the latest consecutive scans have found no record.
     pub(super) gap: Range<Offset>,
     /// Whether the windows wanted no more records when they were last asked.
@@ -153,6 +157,7 @@ impl Queue {
             consumers: Consumers::default(),
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
+            retries: Retries::default(),
             isolation: Isolation::default(),
             stagger: None,
             limits_suspended_ms: None,
@@ -166,6 +171,7 @@ impl Queue {
             last_death: Index(0),
             paused_until: Index(0),
             is_scanning: false,
+            is_key_awaited: false,
             gap: Range::default(),
             is_read_far_enough: false,
             scan_pause: None,
@@ -258,12 +264,7 @@ impl Queue {
                     self.taken.note_status(offsets.clone(), to.is_ready());
                     self.index(offsets.clone(), to);
                 }
-                None => {
-                    self.free(offsets.clone(), |_| {});
-                    if !self.claimed.is_empty() {
-                        self.claimed.remove(offsets.clone());
-                    }
-                }
+                None => self.settled(offsets.clone()),
             }
             self.has_more_to_pass_on |= to.as_ref().is_some_and(|to| to.death.is_some() || to.is_committed);
             self.filter.stopped_at_ms = None;
@@ -289,12 +290,25 @@ impl Queue {
         }
     }
 
-    fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Known)) {
+    /// Forgets records that were settled. Those that are still locked were deleted from the log.
+    fn settled(&mut self, offsets: Range<Offset>) {
+        let mut deleted: Vec<Lock> = Vec::new();
+        self.free(offsets.clone(), |record| deleted.extend(record.lock()));
+        deleted.iter().for_each(|lock| self.consumers.note_loss(lock, LossCause::Other));
+
+        self.retries.forget(offsets.clone());
+        if !self.claimed.is_empty() {
+            self.claimed.remove(offsets);
+        }
+    }
+
+    fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(&TakenRecord)) {
         let keys = &mut self.lookahead.keys;
-        self.taken.free(offsets, |offset, known| {
-            let Some(known) = known else { return };
-            keys.iter_mut().for_each(|keys| keys.remove_taken(known.key, offset));
-            freed(known);
+        self.taken.free(offsets, |offset, record| {
+            if let Some((keys, known)) = keys.as_mut().zip(record.known) {
+                keys.remove_taken(known.key, offset);
+            }
+            freed(record);
         });
     }
 
@@ -305,7 +319,7 @@ impl Queue {
         }
 
         let mut known = None;
-        self.free(offset.alone(), |freed| known = Some(freed).filter(|_| keeps_facts));
+        self.free(offset.alone(), |freed| known = freed.known.filter(|_| keeps_facts));
         let Some(status) = backlog.status(offset) else { return };
         let known = known.filter(|_| status.is_ready() && !self.lacks_priority(status));
         match known.map(|known| known.with(status)) {
@@ -429,8 +443,14 @@ impl Queue {
                 context.commands.add_for_queue(self.id, Change::Subscribe(()));
             }
         }
+        while let Some(id) = self.consumers.with_new_losses.pop_first() {
+            self.end_pull(Some(id), context); // its next pull gets the losses
+        }
         self.count_credit(context);
         self.serve_pulls(context);
+        if std::mem::take(&mut self.retries.has_passed_over) {
+            self.serve_pulls(context);
+        }
         self.count_credit(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);

@@ -5,7 +5,7 @@ use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
 use super::queue::{Queue, ScanPause};
 use crate::ttl::longer_ttl_ms;
 use crate::{RecordInfo, Scan, Scanned};
-use mq_model::queues::{Change, Status};
+use mq_model::queues::{Acknowledge, Change, Status, Verdict};
 use mq_types::{Offset, planted};
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ const SCAN_PAUSE_MS: u64 = 500;
 
 impl Queue {
     pub(super) fn scan_ahead(&mut self, context: &mut TurnContext<'_>) {
-        let is_busy = !self.pulls.is_empty() || self.taken.len() > 0 || self.consumers.subscribers_count > 0;
+        let is_key_awaited = std::mem::take(&mut self.is_key_awaited);
+        let is_busy = is_key_awaited || self.is_asked() || self.taken.len() > 0;
         self.lookahead.depth = match is_busy {
             true if self.config.has_key_order => WIDE_DEPTH,
             false if !self.drops_head() && !self.commits_when_due => IDLE_DEPTH,
@@ -74,6 +75,26 @@ impl Queue {
         };
         context.outputs.push(Output::Scan(scan));
         self.is_scanning = true;
+    }
+
+    /// Whether acks must wait for a scan, because they postpone a record of an earlier leader whose key is unknown. Without its
+    /// key, the record could not be parked.
+    pub(super) fn awaits_key(&mut self, acks: &Acknowledge, context: &TurnContext<'_>) -> bool {
+        let is_stopped =
+            self.scan_pause.is_some() || self.filter.stopped_at_ms.is_some() || context.locks_left == 0;
+        let is_window_full = self.is_read_far_enough && self.lookahead.depth.bytes == WIDE_DEPTH.bytes;
+        if !self.config.has_key_order || is_stopped || is_window_full {
+            return false;
+        }
+
+        let unread = self.lookahead.first_unread(None)..context.offsets.end;
+        let is_unknown = |offset: Offset| {
+            unread.contains(&offset) && self.taken.get(offset).is_none_or(|it| it.known.is_none())
+        };
+        let postponing = acks.acks.iter().filter(|ack| ack.verdict() == Verdict::Postpone);
+        let awaits = postponing.flat_map(|ack| &ack.tokens).any(|token| is_unknown(Offset(token.offset)));
+        self.is_key_awaited |= awaits;
+        awaits
     }
 
     /// Whether new records get their priorities now. With a full backlog they wait behind all that have one.

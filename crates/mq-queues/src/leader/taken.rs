@@ -198,12 +198,12 @@ impl TakenRecords {
     }
 
     /// Frees these records, and shows each one that was taken to `freed`.
-    pub(super) fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Offset, Option<Known>)) {
+    pub(super) fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Offset, &TakenRecord)) {
         let mut records = std::mem::take(&mut self.records);
         for (offset, record) in records.extract_if(offsets, |_, _| true) {
             self.count(record.hold, -1);
             self.unready.remove(&offset);
-            freed(offset, record.known);
+            freed(offset, &record);
         }
         self.records = records;
     }

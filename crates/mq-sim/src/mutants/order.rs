@@ -79,9 +79,12 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::DeposeCoordinator), &["/coordinator_driver"]),
     (
         Hint::Jobs(|jobs| jobs.habit == Some(Habit::GiveBack)),
-        &["own_return", "returned_record", "without_a_delivery"],
+        &["own_return", "returned_record", "without_a_delivery", "last_holder"],
     ),
-    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["mq-queues/src/scan.rs", "before_its_copy"]),
+    (
+        Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)),
+        &["mq-queues/src/scan.rs", "before_its_copy", "postponement"],
+    ),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::RejectBackwards)), &["/death_times"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Finish)), &["/leader/consumers", "reported_discards"]),
     (
@@ -90,7 +93,10 @@ const HINTS: &[(Hint, &[&str])] = &[
     ),
     (Hint::Jobs(|jobs| jobs.queues[1].attempts_max == 3), &["further_attempts", "early_attempt"]),
     (Hint::Jobs(|jobs| jobs.queues[1].attempts_max == 1), &["isolation_", "uses_last_attempt"]),
-    (Hint::Jobs(|jobs| jobs.has_sessions), &["outlives_session", "unnamed_locks", "ends_with_stream"]),
+    (
+        Hint::Jobs(|jobs| jobs.has_sessions),
+        &["outlives_session", "unnamed_locks", "ends_with_stream", "released_lock", "loss_reported"],
+    ),
     (Hint::Jobs(|jobs| jobs.ttl_from.is_some()), &["new_ttl"]),
     (Hint::Jobs(|jobs| jobs.bound_ahead_count < 3), &["mark_committed"]),
     (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
@@ -146,7 +152,15 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.network.large_loss_ppm > 0), &["lost_install_snapshot"]),
     (
         Hint::Run(|run| !run.has_wrong_clocks()),
-        &["recall", "scheduled", "delay_ignored", "filter_judges", "is_wished", "mq-queues/src/scan.rs"],
+        &[
+            "recall",
+            "scheduled",
+            "delay_ignored",
+            "postponement",
+            "filter_judges",
+            "is_wished",
+            "mq-queues/src/scan.rs",
+        ],
     ),
     (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
 ];

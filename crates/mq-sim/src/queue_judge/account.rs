@@ -3,6 +3,7 @@
 use super::QueueJudge;
 use super::consumers::Greedy;
 use super::deaths::Rejection;
+use super::losses::AnsweredPull;
 use super::sessions::SessionHistory;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
 use crate::time::US_PER_MS_MIN;
@@ -123,6 +124,9 @@ pub(super) struct Account {
     pub(super) returned: BTreeMap<u64, Moment>,
     /// The job that each consumer has last given back, and the sequence of its last pull by then.
     pub(super) given_back: BTreeMap<ConsumerId, (Token, u64)>,
+    pub(super) answered_pulls: BTreeMap<ConsumerId, AnsweredPull>,
+    /// When a job was last delivered again.
+    pub(super) redelivered_at_us: u64,
     /// The rejections that certainly were deaths, in the order of their answers.
     pub(super) rejections: Vec<Rejection>,
     pub(super) reported_discards: Vec<DiscardReport>,
@@ -145,6 +149,8 @@ impl Account {
             last_delivery: None,
             returned,
             given_back: BTreeMap::new(),
+            answered_pulls: BTreeMap::new(),
+            redelivered_at_us: 0,
             rejections: Vec::new(),
             reported_discards: Vec::new(),
         }

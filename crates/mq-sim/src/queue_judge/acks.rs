@@ -68,6 +68,13 @@ impl QueueJudge {
                 let delay_ms = ack.delay_ms.filter(|_| !options.has_key_order && !self.has_wrong_clocks);
                 fate.put_off = delay_ms.map(|delay_ms| (pending.now.wall_ms + i64::from(delay_ms), moment));
             }
+            (Verdict::Postpone, _) if is_valid => {
+                sometimes!("a job was postponed");
+                // With key order, a leader whose scans fail does not know the key, and puts nothing off.
+                let is_exact = !self.has_wrong_clocks && !options.has_key_order;
+                fate.put_off =
+                    is_exact.then_some((pending.now.wall_ms + ack.postpone_ms.cast_signed(), moment));
+            }
             _ => {}
         }
         Ok(())

@@ -86,6 +86,9 @@ impl QueueJudge {
             fate.attempts = Some((token.attempts, moment));
         }
 
+        if delivery.is_redelivered {
+            self.accounts[queue].redelivered_at_us = moment.at_us;
+        }
         if let Some(session) = session {
             self.accounts[queue].sessions.entry(session.id).or_default().tokens.push(token);
         }

@@ -19,6 +19,12 @@ pub(crate) enum Report {
         consumer: ConsumerId,
         at_ms: u64,
     },
+    /// It still believes in its lock after the reply to its pull with this sequence, which has listed no losses.
+    Running {
+        consumer: ConsumerId,
+        sequence: u64,
+        token: Token,
+    },
     /// It was told that its job is accepted.
     Accepted(Token),
 }
@@ -31,6 +37,9 @@ impl QueueJudge {
                 self.accounts[queue].given_back.insert(consumer, (token, sequence));
             }
             Report::Withheld { consumer, at_ms } => self.check_withheld(queue, consumer, at_ms),
+            Report::Running { consumer, sequence, token } => {
+                self.check_running(queue, consumer, sequence, token)
+            }
             Report::Accepted(token) => {
                 if self.accounts[queue].fate(token.offset).settled.is_none() && !self.has_incomplete_leader {
                     self.violation.get_or_insert(format!("Q17: {token:?} is called accepted, but is not"));

@@ -62,6 +62,15 @@ impl Account {
     pub(super) fn is_kept_by_session(&self, token: Token, grant: &Grant, now_us: u64) -> bool {
         let Some(Session { id, stream_number }) = grant.session else { return false };
         let history = &self.sessions[&id];
+        now_us < grant.leased_until_us
+            && !history.is_closed
+            && !history.lost_replies.contains(&(stream_number, grant.sequence))
+            && !self.may_be_unnamed(token, grant)
+    }
+
+    /// Whether a delivery's session may have named its locks without this one.
+    pub(super) fn may_be_unnamed(&self, token: Token, grant: &Grant) -> bool {
+        let Some(Session { id, stream_number }) = grant.session else { return true };
         let omits_job = |naming: &Naming| {
             let is_later = if naming.stream_number == stream_number {
                 naming.sequence != grant.sequence && naming.at_us >= grant.pulled_at_us
@@ -71,10 +80,7 @@ impl Account {
             is_later && !naming.tokens.contains(&token)
         };
 
-        now_us < grant.leased_until_us
-            && !history.is_closed
-            && !history.lost_replies.contains(&(stream_number, grant.sequence))
-            && !history.namings.iter().any(omits_job)
+        self.sessions[&id].namings.iter().any(omits_job)
     }
 }
 

@@ -26,6 +26,8 @@ pub(super) struct Tenure {
     pub(super) ready_since_ms: BTreeMap<(usize, u64), u64>,
     /// When a worker with room was last told that each queue is empty.
     pub(super) found_empty_at_ms: [u64; 2],
+    /// When the newest pull that it has answered had arrived, by the simulation's clock.
+    pub(super) pulls_confirmed_until_us: u64,
 }
 
 impl QueueJudge {
@@ -59,6 +61,7 @@ impl QueueJudge {
                 uncommitted_locks: Vec::new(),
                 ready_since_ms: BTreeMap::new(),
                 found_empty_at_ms: [0; 2],
+                pulls_confirmed_until_us: 0,
             };
             self.tenures.insert(term, tenure);
         }

@@ -58,7 +58,12 @@ impl QueueJudge {
             && moment.now.monotonic_ms >= pending.now.monotonic_ms + u64::from(pull.wait_ms);
         let is_empty = pulled.deliveries.is_empty() && !pulled.is_inconclusive && !pulled.is_unknown;
 
-        let is_in_vain = may_take_any && has_waited && is_empty && !pending.may_be_cut_short;
+        // A worker waits while others take the jobs that it has held last (Q28).
+        let may_be_passed_over =
+            pull.presence.is_some() && self.accounts[queue].redelivered_at_us >= pending.at_us;
+
+        let is_in_vain =
+            may_take_any && has_waited && is_empty && !pending.may_be_cut_short && !may_be_passed_over;
         if let Some(tenure) = self.tenure_mut(moment).filter(|_| is_in_vain) {
             tenure.found_empty_at_ms[queue] = tenure.served_ms;
         }

@@ -55,8 +55,8 @@ Examples:
   mqctl queue release jobs workers --dry-run
   mqctl queue release jobs workers --yes -o json
 
-Without --offset, all locks are released after confirmation. A consumer that is still processing a record is not \
-interrupted, so the record may be processed twice. To list locks, run mqctl queue peek --state locked.";
+Without --offset, all locks are released after confirmation. A client library signals the handler of such a record, \
+but the record may still be processed twice. To list locks, run mqctl queue peek --state locked.";
 
 pub(crate) const TAKE_OVER: &str = "\
 Examples:
@@ -74,7 +74,7 @@ Examples:
   mqctl queue cancel jobs workers -p 2 --offset 17,18
   mqctl queue cancel jobs workers --offset 17 -o json
 
-A consumer that already holds a cancelled record is not interrupted.";
+A client library signals the handler of a cancelled record. Other consumers are not interrupted.";
 
 pub(crate) const PURGE: &str = "\
 Examples:

@@ -2,7 +2,7 @@
 
 use super::{ConsumerLocks, Shared, State};
 use crate::api::Error;
-use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
+use crate::queueing::{Credit, LockOrigin, Locked, QueuePartition, ResolvedQueue};
 use mq_model::config::QueueConfig;
 use mq_model::queues::{Ack, LEASE_MS, Operation, PrefetchChange, Pull, Pulled, Verdict};
 use mq_node::{NO_LEADER, RETRY_PAUSE, jittered};
@@ -250,9 +250,15 @@ impl Feed {
                     return;
                 }
                 state.consumer.pulled(self.id, &pulled, shared.now_ms());
+                let lost = state.consumer.lose(self.id, std::mem::take(&mut pulled.lost));
+                if !lost.is_empty() {
+                    state.lost.push((LockOrigin::of(&self.of), lost));
+                    shared.has_lost.notify_one();
+                }
+
                 let deliveries =
                     if queues_records { std::mem::take(&mut pulled.deliveries) } else { Vec::new() };
-                state.pulled.extend(Locked::new(&self.of, Pulled { deliveries, ..pulled }));
+                state.pulled.extend(Locked::new(&self.of, Pulled { deliveries, lost: Vec::new(), ..pulled }));
             });
             if !pulled.is_unknown {
                 return Ok(pulled);

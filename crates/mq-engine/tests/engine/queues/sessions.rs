@@ -4,7 +4,9 @@ use super::credit::{offsets, prefetch};
 use super::{PLAIN, Queue};
 use mq_engine::Input;
 use mq_model::api::Error;
-use mq_model::queues::{ConsumerId, LEASE_MS, Offsets, Operation, Pull, Pulled, Reply, Role, Token, Verdict};
+use mq_model::queues::{
+    ConsumerId, LEASE_MS, LossCause, Offsets, Operation, Pull, Pulled, Reply, Role, Token, Verdict,
+};
 use mq_queues::client::consumer::{Consumer, FeedId, session_named};
 use mq_queues::client::credit::Credit;
 use mq_types::BrokerId;
@@ -36,6 +38,25 @@ impl Stream {
             return self.pull(queue, records);
         }
         Ok(pulled.deliveries.iter().map(|delivery| delivery.token).collect())
+    }
+
+    /// The same as [`Stream::new`], for a worker that is told of its lost locks.
+    fn of_worker(number: u32, held: &[Token]) -> Stream {
+        let mut stream = Stream::new(number, held);
+        stream.consumer.set_concurrency(9, 0);
+        stream
+    }
+
+    /// The offsets and causes of the losses that the next pull reports for the first time.
+    fn losses(&mut self, queue: &mut Queue) -> Vec<(u64, LossCause)> {
+        let pull = self.consumer.sending(self.feed, &Credit::NONE.pull(0, HOLD_MS), false);
+        let pulled: Pulled = queue.call(Operation::Pull(pull)).and_then(TryInto::try_into).expect("it leads");
+        self.consumer.pulled(self.feed, &pulled, 0);
+        if pulled.is_unknown {
+            return self.losses(queue);
+        }
+        let news = self.consumer.lose(self.feed, pulled.lost);
+        news.iter().map(|lost| (lost.token.offset, lost.cause())).collect()
     }
 
     fn detach(&mut self, queue: &mut Queue, is_broker_stopping: bool) {
@@ -208,4 +229,71 @@ fn a_session_adopts_the_locks_of_a_plain_stream_and_can_close_at_a_new_leader() 
     stream.consumer.keeps_locks = false;
     stream.pull(&mut queue, 0).unwrap();
     assert_eq!(queue.pull_all(), [0]);
+}
+
+/// A worker that holds the records 0 to 4.
+fn working() -> (Queue, Stream, Vec<Token>) {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN; 5]);
+    let mut stream = Stream::of_worker(1, &[]);
+    let tokens = stream.pull(&mut queue, 5).expect("it is the first stream");
+    (queue, stream, tokens)
+}
+
+#[test]
+fn a_worker_learns_why_each_lock_has_ended_without_its_ack_even_if_a_reply_is_lost() {
+    let (mut queue, mut stream, tokens) = working();
+    queue.delete_before(1);
+    queue.call(Operation::Settle(Offsets { offsets: vec![1] })).unwrap();
+    queue.call(Operation::ReleaseLocks(Offsets { offsets: vec![2] })).unwrap();
+    queue.ack(Verdict::Accept, &tokens[3..4]);
+
+    let unanswered = stream.consumer.sending(stream.feed, &Pull::default(), false);
+    queue.call(Operation::Pull(unanswered)).unwrap();
+    let expected = [(0, LossCause::Other), (1, LossCause::Cancelled), (2, LossCause::Other)];
+    assert_eq!(stream.losses(&mut queue), expected);
+
+    stream.stay(&mut queue, 59);
+    assert_eq!(stream.losses(&mut queue), []);
+    queue.broker.pass(1_000);
+    assert_eq!(stream.losses(&mut queue), [(4, LossCause::TimedOut)]);
+}
+
+#[test]
+fn a_loss_ends_the_waiting_pull() {
+    let (mut queue, mut stream, _) = working();
+    let pull = stream.consumer.pull_records(stream.feed, |count| count).expect("it has room");
+    let waiting = queue.ask(Operation::Pull(stream.consumer.sending(stream.feed, &pull, false)));
+    assert_eq!(queue.pulled(waiting), None);
+
+    queue.call(Operation::Settle(Offsets { offsets: vec![1] })).unwrap();
+    assert!(queue.pulled(waiting).is_some());
+}
+
+#[test]
+fn a_resumed_session_learns_which_of_its_locks_are_gone() {
+    for (restarts, cause) in [(false, LossCause::Cancelled), (true, LossCause::Other)] {
+        let (mut queue, mut stream, tokens) = working();
+        stream.detach(&mut queue, false);
+        queue.call(Operation::Settle(Offsets { offsets: vec![1] })).unwrap();
+        if restarts {
+            queue = queue.restarted();
+        }
+        assert_eq!(Stream::of_worker(2, &tokens).losses(&mut queue), [(1, cause)]);
+        assert_eq!(queue.counts(), [0, 4, 0, 0]);
+    }
+}
+
+#[test]
+fn a_worker_whose_session_has_ended_loses_all_locks_and_its_answers_do_no_harm() {
+    let (mut queue, mut stream, tokens) = working();
+    queue.broker.pass(2 * LEASE_MS + 1_000);
+    assert_eq!(stream.losses(&mut queue).len(), 5);
+
+    let of_other = queue.pull(2);
+    for verdict in [Verdict::Return, Verdict::Release, Verdict::Postpone] {
+        assert_eq!(queue.ack(verdict, &tokens), of_other.len());
+    }
+    assert_eq!(ready_with_attempts(&mut queue), [(2, 0), (3, 0), (4, 0)]);
+    assert_eq!(queue.ack(Verdict::Renew, &of_other), 0);
 }

@@ -61,12 +61,17 @@ impl Acks {
 fn check(ack: &v1::Ack) -> Result<(Ack, Vec<(LockOrigin, Token)>), Error> {
     let verdict = verdict(ack.action)?;
     if ack.delay_ms() > 0 && !matches!(verdict, Verdict::Release | Verdict::Renew) {
-        let problem = "only RELEASE and RENEW take it; to have a record delivered later, use RELEASE";
+        let problem =
+            "only RELEASE and RENEW take it; to have a record delivered later, use POSTPONE with postpone_ms";
         return Err(invalid("delay_ms", problem));
+    }
+    if ack.postpone_ms != 0 && verdict != Verdict::Postpone {
+        return Err(invalid("postpone_ms", "only POSTPONE takes it; RELEASE and RENEW take delay_ms"));
     }
 
     let action = Ack {
         delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
+        postpone_ms: not_negative("postpone_ms", ack.postpone_ms)?,
         reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
         ..Ack::new(verdict, Vec::new())
     };
@@ -75,7 +80,8 @@ fn check(ack: &v1::Ack) -> Result<(Ack, Vec<(LockOrigin, Token)>), Error> {
 }
 
 fn has_same_action(one: &Ack, other: &Ack) -> bool {
-    (one.verdict, one.delay_ms, &one.reason) == (other.verdict, other.delay_ms, &other.reason)
+    (one.verdict, one.delay_ms, one.postpone_ms, &one.reason)
+        == (other.verdict, other.delay_ms, other.postpone_ms, &other.reason)
 }
 
 fn verdict(action: i32) -> Result<Verdict, Error> {
@@ -85,9 +91,11 @@ fn verdict(action: i32) -> Result<Verdict, Error> {
         Ok(v1::AckAction::Reject) => Ok(Verdict::Reject),
         Ok(v1::AckAction::Renew) => Ok(Verdict::Renew),
         Ok(v1::AckAction::Return) => Ok(Verdict::Return),
-        Ok(v1::AckAction::Unspecified | v1::AckAction::Postpone) | Err(_) => {
-            Err(invalid("action", "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW or RETURN"))
-        }
+        Ok(v1::AckAction::Postpone) => Ok(Verdict::Postpone),
+        Ok(v1::AckAction::Unspecified) | Err(_) => Err(invalid(
+            "action",
+            "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW, RETURN or POSTPONE",
+        )),
     }
 }
 

@@ -5,6 +5,7 @@
 //! belong to a session.
 
 use super::messages::{held_bytes, locked_records};
+use super::notices::Notices;
 use super::pull::open_queues;
 use super::results::Results;
 use super::start::options;
@@ -34,6 +35,8 @@ use tonic::{Status, Streaming};
 const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
 /// Once requests with so many lock tokens are joined, no further one is added.
 const JOINED_TOKENS_MAX_COUNT: usize = 256;
+/// Workers that hold records send heartbeats this often, and give up a broker that answers none of three.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 type Response = (Event, ResponsePermit);
 type Requests = PacedRequests<v1::WorkRequest>;
@@ -61,6 +64,11 @@ struct Stream {
     requests: Requests,
     responses: mpsc::Sender<Response>,
     results: Results,
+    notices: Notices,
+    /// Tells the leaders of a `stop`. That takes long while a leader is unavailable, and heartbeats must not wait for it.
+    finishing: Option<BoxFuture<'static, ()>>,
+    /// Whether the client waits for `stopped`.
+    owes_stopped: bool,
     /// Waits for the quota and for memory, and reads the records of the next response.
     reading: Option<BoxFuture<'static, Option<Response>>>,
     /// The next response other than a result.
@@ -72,6 +80,10 @@ struct Stream {
     /// Zero: the client sends no heartbeats.
     heartbeat_timeout: Duration,
     heard_at: Instant,
+    /// When the last response was sent.
+    sent_at: Instant,
+    /// When the last heartbeat has arrived.
+    heartbeat_at: Option<Instant>,
     /// The memory of `start`, for as long as the subscription holds any lock that it has named.
     start_memory: Option<Permit>,
     _followed: FollowedPartitions,
@@ -82,7 +94,6 @@ enum Phase {
     Delivering,
     /// The client wants no more records. Those that were taken from the subscription are still sent.
     Stopping,
-    Stopped,
     /// No more requests are taken, and only results are sent.
     Ending,
 }
@@ -150,6 +161,9 @@ impl Stream {
             requests,
             responses,
             results: Results::default(),
+            notices: Notices::default(),
+            finishing: None,
+            owes_stopped: false,
             reading: None,
             in_hand: None,
             unsent: Some(without_records(&call, Event::Started(started))),
@@ -157,6 +171,8 @@ impl Stream {
             is_paused: start.concurrency == Some(0),
             heartbeat_timeout,
             heard_at: Instant::now(),
+            sent_at: Instant::now(),
+            heartbeat_at: None,
             start_memory: Some(start_memory),
             _followed: followed,
             call,
@@ -164,7 +180,11 @@ impl Stream {
     }
 
     async fn run(&mut self) -> Answer<()> {
-        while self.phase != Phase::Ending || self.results.waiting_count() > 0 || self.unsent.is_some() {
+        while self.phase != Phase::Ending
+            || self.results.waiting_count() > 0
+            || self.unsent.is_some()
+            || self.owes_stopped
+        {
             self.step().await?;
         }
         self.subscription.close().await;
@@ -174,41 +194,42 @@ impl Stream {
     /// Waits for one thing to happen, and handles it.
     async fn step(&mut self) -> Answer<()> {
         self.start_memory.take_if(|_| !self.subscription.has_adopted_locks());
-        if self.phase == Phase::Stopping && self.is_idle() {
+        if self.owes_stopped && self.finishing.is_none() && self.is_idle() {
             self.unsent = Some(without_records(&self.call, Event::Stopped(v1::StreamingPullStopped {})));
-            self.phase = Phase::Stopped;
+            self.owes_stopped = false;
         }
         let wants_records = self.phase == Phase::Delivering && self.is_idle();
         let (has_room, has_result) = (self.results.has_room(), self.results.has_unsent());
         let takes_requests = self.phase != Phase::Ending && has_room;
+        // A loss must not overtake the delivery of its record.
+        let wants_losses = self.is_idle() && !self.notices.has_lost();
+        // Heartbeats that the quota keeps unread must not make the worker give up this broker.
+        let alive_at = self.sent_at + HEARTBEAT_INTERVAL;
+        let is_held_up =
+            !self.notices.owes_alive && self.requests.paused_until().is_some_and(|until| alive_at < until);
         let is_hoarding = self.results.holds_shared_memory();
         let waited_ms = self.call.shared.limits.responses_unread_ms_max;
         let unread_until =
             self.results.failed_since.unwrap_or_else(Instant::now) + Duration::from_millis(waited_ms);
         tokio::select! {
-            slot = self.responses.clone().reserve_owned(), if has_result || self.unsent.is_some() => {
+            slot = self.responses.clone().reserve_owned(), if has_result || self.unsent.is_some() || self.notices.has_unsent() => {
                 let slot = slot.map_err(|_| client_gone())?;
                 let response = self.next_response();
                 if let (Event::Locked(_), Some(in_hand)) = (&response.0, &mut self.in_hand) {
                     in_hand.tokens.clear();
                 }
                 slot.send(response);
+                self.sent_at = Instant::now();
             }
             request = next_request(&mut self.requests, self.heard_at, self.heartbeat_timeout), if takes_requests => {
-                self.handle_arrived(request?).await?;
+                self.handle_arrived(request?)?;
                 self.heard_at = Instant::now();
             }
             () = self.results.collect() => {}
-            locked = self.subscription.next(), if wants_records => {
-                let locked = locked.map_err(counted)?;
-                let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
-                let subscription = Arc::clone(&self.subscription);
-                self.in_hand = Some(InHand { subscription, from: locked.from.clone(), tokens });
-                self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
-                if self.is_paused {
-                    self.take_back_unsent();
-                }
-            }
+            locked = self.subscription.next(), if wants_records => self.begin_reading(locked.map_err(counted)?),
+            (origin, lost) = self.subscription.until_lost(), if wants_losses => self.notices.add_lost(origin, &lost),
+            () = sleep_until(alive_at), if is_held_up => self.notices.owes_alive = true,
+            Some(()) = OptionFuture::from(self.finishing.as_mut()) => self.finishing = None,
             () = self.subscription.until_surplus(), if wants_records => {
                 self.unsent = Some(without_records(&self.call, Event::Reclaim(v1::WorkReclaim::default())));
             }
@@ -223,19 +244,33 @@ impl Stream {
         Ok(())
     }
 
+    fn begin_reading(&mut self, locked: Locked) {
+        let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
+        let subscription = Arc::clone(&self.subscription);
+        self.in_hand = Some(InHand { subscription, from: locked.from.clone(), tokens });
+        self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
+        if self.is_paused {
+            self.take_back_unsent();
+        }
+    }
+
     fn is_idle(&self) -> bool {
         self.reading.is_none() && self.unsent.is_none()
     }
 
-    /// Results go before records, which may never run out, but not before `started`.
+    /// Notices and results go before records, which may never run out, but not before `started`.
     fn next_response(&mut self) -> Response {
         let started = self.unsent.take_if(|(event, _)| matches!(event, Event::Started(_)));
-        let result = || Some(without_records(&self.call, Event::Acked(self.results.take_unsent()?)));
-        started.or_else(result).or_else(|| self.unsent.take()).expect("a response waits")
+        let small = || {
+            let event =
+                self.notices.take_unsent().or_else(|| self.results.take_unsent().map(Event::Acked))?;
+            Some(without_records(&self.call, event))
+        };
+        started.or_else(small).or_else(|| self.unsent.take()).expect("a response waits")
     }
 
     /// Handles a request of the client, or the end of its requests. Acks that have arrived together share their work.
-    async fn handle_arrived(&mut self, first: Option<v1::WorkRequest>) -> Answer<()> {
+    fn handle_arrived(&mut self, first: Option<v1::WorkRequest>) -> Answer<()> {
         let (mut acks, mut tokens_count) = (Vec::new(), 0);
         let mut next = Some(Ok(first));
         while let Some(Ok(Some(v1::WorkRequest { action: Some(Action::Ack(ack)), .. }))) = next {
@@ -249,20 +284,31 @@ impl Stream {
         self.results.submit(&self.call, &self.group, &self.subscription, &acks)?;
 
         match next.transpose()? {
-            Some(Some(request)) => self.handle(request).await?,
+            Some(Some(request)) => self.handle(request)?,
             Some(None) => self.end(),
             None => {}
         }
         Ok(())
     }
 
-    async fn handle(&mut self, request: v1::WorkRequest) -> Result<(), Error> {
-        self.requests.charge(&self.call.broker);
+    /// Whether a request is a heartbeat at the usual pace. Those of a user's busy workers would use up its request quota.
+    fn is_free(&mut self, request: &v1::WorkRequest) -> bool {
+        let now = Instant::now();
+        matches!(request.action, Some(Action::Heartbeat(_)))
+            && self.heartbeat_at.replace(now).is_none_or(|last| now >= last + HEARTBEAT_INTERVAL / 2)
+    }
+
+    fn handle(&mut self, request: v1::WorkRequest) -> Result<(), Error> {
+        if !self.is_free(&request) {
+            self.requests.charge(&self.call.broker);
+        }
         match request.action {
             Some(Action::Stop(_)) => {
                 if self.phase == Phase::Delivering {
                     self.phase = Phase::Stopping;
-                    self.subscription.finish().await;
+                    self.owes_stopped = true;
+                    let subscription = Arc::clone(&self.subscription);
+                    self.finishing = Some(Box::pin(async move { subscription.finish().await }));
                 }
                 Ok(())
             }
@@ -280,6 +326,7 @@ impl Stream {
                 Ok(())
             }
             Some(Action::Heartbeat(heartbeat)) => {
+                self.notices.owes_alive = true;
                 if let Some(timeout_ms) = heartbeat.timeout_ms {
                     self.heartbeat_timeout = Duration::from_millis(not_negative("timeout_ms", timeout_ms)?);
                 }

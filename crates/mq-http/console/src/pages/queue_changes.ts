@@ -12,7 +12,7 @@ export function release(queue: QueueName, row?: Row): void {
     action: "Release",
     text:
       "A released record is redelivered without counting an attempt. " +
-      "Its worker is not interrupted, so it may be processed twice.",
+      "Its worker may continue, so it may be processed twice.",
     confirmName: row ? undefined : queue.topic,
     lacksDryRun: true,
     command: () =>

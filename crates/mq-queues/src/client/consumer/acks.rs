@@ -32,6 +32,7 @@ impl<W> Acks<W> {
         match ack.verdict() {
             Verdict::Return | Verdict::Unsent => true,
             Verdict::Release => ack.delay_ms.map_or(!self.has_backoff, |delay_ms| delay_ms == 0),
+            Verdict::Postpone => ack.postpone_ms == 0,
             Verdict::Renew | Verdict::Accept | Verdict::Reject => false,
         }
     }
@@ -61,7 +62,7 @@ impl<W> Consumer<W> {
             (Verdict::Renew, _) => return,
             (Verdict::Unsent, _) => self.received_count = self.received_count.saturating_sub(count),
             (Verdict::Return, _) | (_, None) => {}
-            (Verdict::Accept | Verdict::Release | Verdict::Reject, Some(pace)) => {
+            (Verdict::Accept | Verdict::Release | Verdict::Reject | Verdict::Postpone, Some(pace)) => {
                 pace.note_answers(count);
                 self.credit.records = pace.limit();
             }

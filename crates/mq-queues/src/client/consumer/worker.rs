@@ -3,7 +3,7 @@
 use super::{Consumer, FeedId};
 use crate::client::credit::Credit;
 use crate::client::pace::Pace;
-use mq_model::queues::{Session, Token};
+use mq_model::queues::{LostLock, Session, Token};
 use mq_types::sip_hash::sip_hash;
 
 /// The session that a worker calls by this text. All brokers derive the same id.
@@ -21,6 +21,12 @@ impl<W> Consumer<W> {
     /// Whether any of the locks that were [adopted](Consumer::adopt) is still held.
     pub fn has_adopted_locks(&self) -> bool {
         self.feeds.iter().any(|feed| feed.holder.has_adopted_locks())
+    }
+
+    /// Takes the losses of a reply, and returns those that are news. The records use credit until they are acknowledged.
+    pub fn lose(&mut self, feed: FeedId, mut lost: Vec<LostLock>) -> Vec<LostLock> {
+        lost.retain(|lost| self.feeds[feed.0].holder.lose(lost.token));
+        lost
     }
 
     /// Makes the credit follow the worker's speed, up to the credit that the consumer had before the first call.

@@ -67,6 +67,8 @@ pub(super) struct Worker {
     /// The tokens of the acks that `consumer` has not answered. A reply could not say which of two acks with the same token
     /// is lost, so the second one waits.
     acknowledged: BTreeSet<Token>,
+    /// The locks that it was told it has lost.
+    lost: BTreeSet<Token>,
 }
 
 impl Worker {
@@ -189,6 +191,7 @@ impl Jobs {
             lock_ms: 0,
             plans: Vec::new(),
             acknowledged: BTreeSet::new(),
+            lost: BTreeSet::new(),
         }
     }
 
@@ -318,6 +321,11 @@ impl Jobs {
         if !pulled.is_unknown {
             worker.renews_at_us += worker.consumer.idle_ms_max(worker.feed, now_ms) * 1_000;
         }
+        if worker.consumer.session.is_some() && !pulled.is_unknown {
+            self.take_losses(slot, pulled.lost, now_us);
+        }
+
+        let worker = &mut self.workers[slot];
         if worker.is_anonymous {
             self.receive(slot, pulled.deliveries, now_us);
         } else if !pulled.deliveries.is_empty() {
@@ -411,8 +419,11 @@ impl Jobs {
             return vec![(done_us, ack(Verdict::Return))];
         }
         if self.options.has_habit(queue, Habit::PutOff) && random.one_in(5) {
-            let delay_ms = Some(random.below(DELAY_MS_MAX) as u32);
-            return vec![(done_us, Ack { delay_ms, ..ack(Verdict::Release) })];
+            let delay_ms = random.below(DELAY_MS_MAX);
+            if random.one_in(2) {
+                return vec![(done_us, Ack { postpone_ms: delay_ms, ..ack(Verdict::Postpone) })];
+            }
+            return vec![(done_us, Ack { delay_ms: Some(delay_ms as u32), ..ack(Verdict::Release) })];
         }
         // Some jobs fail again and again.
         let fails_one_in = if token.offset.is_multiple_of(23) {
@@ -423,7 +434,7 @@ impl Jobs {
         if !random.one_in(fails_one_in) {
             return vec![(done_us, ack(Verdict::Accept))];
         }
-        match random.below(12) {
+        match random.below(13) {
             0..3 => vec![(done_us, ack(Verdict::Release))],
             3 => vec![(done_us, Ack { delay_ms: Some(random.below(2_000) as u32), ..ack(Verdict::Release) })],
             4 => vec![(done_us, Ack { reason: "it is bad".to_owned(), ..ack(Verdict::Reject) })],
@@ -437,6 +448,7 @@ impl Jobs {
                 vec![(now_us + lock_us / 2, ack(Verdict::Renew)), (now_us + lock_us, ack(Verdict::Accept))]
             }
             9 => Vec::new(),
+            10 => vec![(done_us, Ack { postpone_ms: random.below(2_000), ..ack(Verdict::Postpone) })],
             _ => {
                 let verdict = *random.pick(&[Verdict::Accept, Verdict::Release, Verdict::Reject]);
                 vec![(now_us + lock_us + random.scaled(10_000..=2_000_000), ack(verdict))]

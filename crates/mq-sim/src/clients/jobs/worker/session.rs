@@ -3,7 +3,8 @@
 use super::Worker;
 use crate::clients::jobs::{JobCall, Jobs};
 use crate::job::HOLD_MS;
-use mq_model::queues::{LEASE_MS, Operation, Pull, Pulled, Role, Session};
+use crate::queue_judge::Report;
+use mq_model::queues::{Ack, LEASE_MS, LostLock, Operation, Pull, Pulled, Role, Session, Verdict};
 
 /// The longest time without a stream, and the longest delay of a lost stream's last pull, in microseconds.
 const OUTAGE_US_MAX: u64 = LEASE_MS * 1_500;
@@ -82,6 +83,28 @@ impl Jobs {
             queue: lost.queue,
             pull,
         }));
+    }
+
+    /// Tells a worker of its lost locks. Half of the handlers obey, and their jobs are returned at once.
+    pub(super) fn take_losses(&mut self, slot: usize, lost: Vec<LostLock>, now_us: u64) {
+        let worker = &mut self.workers[slot];
+        if lost.is_empty() {
+            let running = worker.plans.iter().map(|(_, ack)| ack.tokens[0]);
+            let (consumer, sequence) = (worker.id, worker.sequence);
+            for token in running.filter(|token| !worker.lost.contains(token)) {
+                self.reports.push((worker.queue, Report::Running { consumer, sequence, token }));
+            }
+        }
+
+        for LostLock { token, .. } in worker.consumer.lose(worker.feed, lost) {
+            worker.lost.insert(token);
+            let plan = worker.plans.iter_mut().find(|(_, ack)| ack.tokens == [token]);
+            if let Some(plan) = plan
+                && self.random.one_in(2)
+            {
+                *plan = (now_us, Ack::new(Verdict::Return, vec![token]));
+            }
+        }
     }
 
     pub(super) fn send_stale_pulls(&mut self, now_us: u64) {
