@@ -31,7 +31,9 @@ const (
 	AckAction_ACK_ACTION_REJECT      AckAction = 3 // no attempt can succeed; the record is a dead letter
 	AckAction_ACK_ACTION_RENEW       AckAction = 4 // the worker needs more time
 	AckAction_ACK_ACTION_RETURN      AckAction = 5 // the worker has not begun, or is stopping; the record is ready at once, and no attempt is counted
-	AckAction_ACK_ACTION_POSTPONE    AckAction = 6 // the record comes again after `postpone_ms`, and no attempt is counted
+	// The record comes again after `postpone_ms`, and no attempt is counted. Its time to live keeps running. While the cluster
+	// has a broker before 0.16, the ack fails with INVALID_REQUEST, and a Work stream returns the record instead.
+	AckAction_ACK_ACTION_POSTPONE AckAction = 6
 )
 
 // Enum value maps for AckAction.
@@ -1412,7 +1414,8 @@ func (*WorkReclaim) Descriptor() ([]byte, []int) {
 }
 
 // Locks of the session have ended without an ack, so their handlers should stop. Answer the records nevertheless. A new
-// stream gets this for those of its `held_lock_tokens` that are no longer locked.
+// stream gets this for those of its `held_lock_tokens` that are no longer locked. The event follows the loss within about a
+// second, and never precedes the delivery. Ignore the tokens of records that you have already answered.
 type WorkLost struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LockTokens    [][]byte               `protobuf:"bytes,1,rep,name=lock_tokens,json=lockTokens,proto3" json:"lock_tokens,omitempty"`
@@ -1829,7 +1832,7 @@ type QueuedRecord struct {
 	DueAt          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=due_at,json=dueAt,proto3" json:"due_at,omitempty"`    // if parked
 	DiedAt         *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=died_at,json=diedAt,proto3" json:"died_at,omitempty"` // if dead
 	DeathCause     DeathCause             `protobuf:"varint,9,opt,name=death_cause,json=deathCause,proto3,enum=mq.v1.DeathCause" json:"death_cause,omitempty"`
-	DeathReason    string                 `protobuf:"bytes,10,opt,name=death_reason,json=deathReason,proto3" json:"death_reason,omitempty"` // what the worker has said with REJECT
+	DeathReason    string                 `protobuf:"bytes,10,opt,name=death_reason,json=deathReason,proto3" json:"death_reason,omitempty"` // the reason of the REJECT or the last RELEASE, or how the last attempt has ended without an ack
 	HalfHandle     string                 `protobuf:"bytes,11,opt,name=half_handle,json=halfHandle,proto3" json:"half_handle,omitempty"`    // of a half message, for ProducerService.Resolve
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -74,7 +74,7 @@ type QueueServiceClient interface {
 	// For: operators.
 	// Needs: read topic, read group.
 	Peek(ctx context.Context, in *PeekRequest, opts ...grpc.CallOption) (*PeekResponse, error)
-	// Settles records, whatever their state. They stay in the topic.
+	// Settles records, whatever their state. They stay in the topic. A Work stream that holds one gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
@@ -82,8 +82,8 @@ type QueueServiceClient interface {
 	// For: operators.
 	// Needs: read topic, alter group.
 	Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error)
-	// Ends locks without counting an attempt, so that their records are delivered again. A worker that is still processing
-	// such a record is not interrupted. From level 15.
+	// Ends locks without counting an attempt, so that their records are delivered again, to another worker if one has room.
+	// A Work stream that holds such a record gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
 	ReleaseLocks(ctx context.Context, in *ReleaseLocksRequest, opts ...grpc.CallOption) (*ReleaseLocksResponse, error)
@@ -293,7 +293,7 @@ type QueueServiceServer interface {
 	// For: operators.
 	// Needs: read topic, read group.
 	Peek(context.Context, *PeekRequest) (*PeekResponse, error)
-	// Settles records, whatever their state. They stay in the topic.
+	// Settles records, whatever their state. They stay in the topic. A Work stream that holds one gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
@@ -301,8 +301,8 @@ type QueueServiceServer interface {
 	// For: operators.
 	// Needs: read topic, alter group.
 	Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error)
-	// Ends locks without counting an attempt, so that their records are delivered again. A worker that is still processing
-	// such a record is not interrupted. From level 15.
+	// Ends locks without counting an attempt, so that their records are delivered again, to another worker if one has room.
+	// A Work stream that holds such a record gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
 	ReleaseLocks(context.Context, *ReleaseLocksRequest) (*ReleaseLocksResponse, error)

@@ -16337,7 +16337,7 @@ function release(queue, row) {
   propose({
     title: row ? `Release the lock on ${placeOf(row)}` : "Release all locks",
     action: "Release",
-    text: "A released record is redelivered without counting an attempt. Its worker is not interrupted, so it may be processed twice.",
+    text: "A released record is redelivered without counting an attempt. Its worker may continue, so it may be processed twice.",
     confirmName: row ? void 0 : queue.topic,
     lacksDryRun: true,
     command: () => mqctl("queue release", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),

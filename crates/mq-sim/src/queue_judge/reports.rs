@@ -38,7 +38,7 @@ impl QueueJudge {
             }
             Report::Withheld { consumer, at_ms } => self.check_withheld(queue, consumer, at_ms),
             Report::Running { consumer, sequence, token } => {
-                self.check_running(queue, consumer, sequence, token)
+                self.check_running(queue, consumer, sequence, token);
             }
             Report::Accepted(token) => {
                 if self.accounts[queue].fate(token.offset).settled.is_none() && !self.has_incomplete_leader {

@@ -284,7 +284,7 @@ impl Stream {
         self.results.submit(&self.call, &self.group, &self.subscription, &acks)?;
 
         match next.transpose()? {
-            Some(Some(request)) => self.handle(request)?,
+            Some(Some(request)) => self.handle(&request)?,
             Some(None) => self.end(),
             None => {}
         }
@@ -298,11 +298,11 @@ impl Stream {
             && self.heartbeat_at.replace(now).is_none_or(|last| now >= last + HEARTBEAT_INTERVAL / 2)
     }
 
-    fn handle(&mut self, request: v1::WorkRequest) -> Result<(), Error> {
-        if !self.is_free(&request) {
+    fn handle(&mut self, request: &v1::WorkRequest) -> Result<(), Error> {
+        if !self.is_free(request) {
             self.requests.charge(&self.call.broker);
         }
-        match request.action {
+        match &request.action {
             Some(Action::Stop(_)) => {
                 if self.phase == Phase::Delivering {
                     self.phase = Phase::Stopping;
