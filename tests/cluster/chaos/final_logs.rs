@@ -1,6 +1,6 @@
 //! Reads the logs of the partitions from a broker's data directory, without asking the broker.
 
-use super::history::{PARTITIONS, quorum};
+use super::history::{self, PARTITIONS};
 use mq_checker::history::{FinalContent, FinalLog, PlacedRecord};
 use mq_checker::payload;
 use mq_log::OsDisk;
@@ -12,17 +12,17 @@ use std::path::Path;
 
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Whether a quorum is a partition of gRPC's clients. The others never come to rest.
-fn is_judged(candidate: QuorumId) -> bool {
-    (0..PARTITIONS).any(|partition| quorum(partition) == candidate)
+/// The number of a partition of gRPC's clients, whose quorums begin at `first`. The others never come to rest.
+fn judged_partition(candidate: QuorumId, first: QuorumId) -> Option<usize> {
+    (0..PARTITIONS).find(|partition| first.0 + *partition as u64 == candidate.0)
 }
 
 /// The last entry of each partition. The broker may be running, so this fails if it deletes a file meanwhile.
-pub(crate) fn ends(data_dir: &Path) -> std::io::Result<BTreeMap<QuorumId, (Index, Term)>> {
+pub(crate) fn ends(data_dir: &Path, first: QuorumId) -> std::io::Result<BTreeMap<QuorumId, (Index, Term)>> {
     let (mut ends, mut current) = (BTreeMap::new(), QuorumId::CONTROLLER);
     let mut note = |item| match item {
         Item::Segment { quorum, .. } => current = quorum,
-        Item::Entry { meta, .. } if is_judged(current) => {
+        Item::Entry { meta, .. } if judged_partition(current, first).is_some() => {
             ends.insert(current, (meta.index, meta.term));
         }
         _ => {}
@@ -33,16 +33,14 @@ pub(crate) fn ends(data_dir: &Path) -> std::io::Result<BTreeMap<QuorumId, (Index
 
 /// Recovers the directory of a broker that has ended, and reads each log to its end. The stored commit index may lag,
 /// so the caller makes sure that all replicas have the same [`ends`].
-pub(crate) fn read(data_dir: &Path) -> Vec<FinalLog> {
+pub(crate) fn read(data_dir: &Path, first: QuorumId) -> Vec<FinalLog> {
     let opened = mq_log::open(OsDisk::new(data_dir), mq_log::Options::new(1, rand::random()));
     let shard = opened.expect("the directory can be recovered").remove(0);
     let mut logs = Vec::new();
     for recovered in &shard.recovered {
         let (quorum, replica, end) = (recovered.quorum, recovered.replica, recovered.next_offset);
         assert_eq!(recovered.health, ReplicaHealth::Sound, "replica {replica} of quorum {quorum}");
-        if !is_judged(quorum) {
-            continue;
-        }
+        let Some(partition) = judged_partition(quorum, first) else { continue };
         let reader = shard.store.reader(quorum).expect("a recovered replica has a log");
         let log_start = reader.log_start();
         let (mut records, mut next) = (Vec::new(), log_start);
@@ -58,6 +56,7 @@ pub(crate) fn read(data_dir: &Path) -> Vec<FinalLog> {
             next = read.next_offset;
         }
         let (applied, content) = (recovered.last_index, FinalContent::Records(records));
+        let quorum = history::quorum(partition);
         logs.push(FinalLog { quorum, replica, applied, log_start, high_watermark: end, content });
     }
     logs

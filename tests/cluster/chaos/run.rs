@@ -10,6 +10,7 @@ use mq_proto::v1;
 use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster, Port};
 use mq_tests::print_always;
+use mq_types::QuorumId;
 use mq_wait::require;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,6 +48,8 @@ pub(crate) struct Run {
     name: &'static str,
     pub(crate) cluster: Cluster,
     pub(crate) client: Client,
+    /// The quorum of the load's first partition, which differs from the history's if the cluster had topics before.
+    pub(crate) first_quorum: QuorumId,
     pub(crate) workload: Arc<Workload>,
     queue: Arc<Judged>,
     transactions: Arc<Judged>,
@@ -84,6 +87,7 @@ impl Run {
         let mut run = Run {
             name,
             client,
+            first_quorum: QuorumId::FIRST_PARTITION,
             queue: Judged::new(&workload, cluster.addresses(Port::Amqp), Promise::AtLeastOnce),
             transactions: Judged::new(&workload, cluster.addresses(Port::Kafka), Promise::ExactlyOnce),
             cluster,
@@ -265,9 +269,10 @@ impl Run {
             self.wait_for_clients(partition, "a consumer at its end", |progress| progress.read_offset > last);
         }
         self.runtime.block_on(self.clients.shutdown());
+        let first = self.first_quorum;
         self.wait_for(|cluster| {
             let data_dirs = cluster.live_files("only running brokers bring their logs to the same end");
-            let ends = data_dirs.iter().map(|dir| final_logs::ends(dir));
+            let ends = data_dirs.iter().map(|dir| final_logs::ends(dir, first));
             let ends = ends
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|error| format!("a log cannot be read: {error}"))?;
@@ -275,7 +280,7 @@ impl Run {
         });
         self.cluster.kill_all();
         check(&self.cluster);
-        let logs: Vec<_> = self.cluster.data_dirs().flat_map(final_logs::read).collect();
+        let logs: Vec<_> = self.cluster.data_dirs().flat_map(|dir| final_logs::read(dir, first)).collect();
         assert_eq!(logs.len(), PARTITIONS * BROKERS);
         let checked = self.workload.history().finish(logs);
         let Run { faults, name, begun, gaps, workload, queue, transactions, .. } = &mut self;

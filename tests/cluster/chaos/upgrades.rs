@@ -3,13 +3,14 @@
 use super::history::PARTITIONS;
 use super::processes::{restart_all, stop};
 use super::run::{BURST, Run};
+use super::workload::TOPIC;
 use mq_client::{Client, ClientError};
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scratch};
 use mq_tests::secured::mqctl;
-use mq_types::{Level, Levels};
+use mq_types::{Level, Levels, QuorumId};
 use mq_wait::require;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -69,6 +70,7 @@ fn upgrade_released_build(name: &'static str, dir: &Path, restart: fn(&mut Run))
     let present = program("mqd");
     let Some(released_level) = level_for_rolling_upgrades(&released) else { return };
     let mut run = Run::start(name, cluster_of(dir, &released));
+    run.first_quorum = logged_first_quorum(&run.cluster);
     let level = run.runtime.block_on(level_of(&run.client)).max(PREVIOUS);
     for (mqd, newest) in [(&present, PRESENT), (&released, released_level), (&present, PRESENT)] {
         run.cluster.set_program(mqd);
@@ -80,6 +82,13 @@ fn upgrade_released_build(name: &'static str, dir: &Path, restart: fn(&mut Run))
     wait_for_levels(&mut run, PRESENT, PRESENT);
     restart(&mut run);
     run.finish();
+}
+
+fn logged_first_quorum(cluster: &Cluster) -> QuorumId {
+    let log = cluster.log(0);
+    let (_, rest) =
+        log.split_once(&format!("partition=\"{TOPIC}/0\" quorum=")).expect("the replica is logged");
+    QuorumId(rest.split(' ').next().and_then(|number| number.parse().ok()).expect("a quorum is a number"))
 }
 
 /// The newest level of a build; `None`: the build is too old to serve together with the present one.
