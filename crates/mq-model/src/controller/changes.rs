@@ -12,11 +12,15 @@ use std::collections::BTreeMap;
 impl BrokerConfigs {
     /// Sets and unsets these configs.
     pub fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
-        for key in &self.unset {
-            configs.remove(key);
-        }
-        configs.extend(self.set.clone());
+        change_configs(configs, &self.set, &self.unset);
     }
+}
+
+fn change_configs(configs: &mut BTreeMap<String, String>, set: &BTreeMap<String, String>, unset: &[String]) {
+    for key in unset {
+        configs.remove(key);
+    }
+    configs.extend(set.clone());
 }
 
 impl GroupConfigs {
@@ -39,8 +43,7 @@ impl GroupConfigs {
 
     /// Sets and unsets these configs.
     pub fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
-        configs.retain(|key, _| !self.unset.contains(key));
-        configs.extend(self.set.clone());
+        change_configs(configs, &self.set, &self.unset);
     }
 }
 
