@@ -49,7 +49,7 @@ impl Client {
         Ok(self.call(request, rpc!(queue.redrive)).await?.record_count)
     }
 
-    /// Ends locks without counting an attempt, and returns their number. Needs cluster level 15.
+    /// Ends locks without counting an attempt, and returns their number.
     pub async fn release_locks(&self, request: v1::ReleaseLocksRequest) -> Result<i64, ClientError> {
         Ok(self.call(request, rpc!(queue.release_locks)).await?.record_count)
     }

@@ -105,7 +105,7 @@ type AccessServiceClient interface {
 	// For: operators.
 	// Needs: an administrator.
 	RemoveRules(ctx context.Context, in *RemoveRulesRequest, opts ...grpc.CallOption) (*RemoveRulesResponse, error)
-	// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics, from level 14. Their principals need not exist.
+	// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics. Their principals need not exist.
 	// An ACL without an equivalent is skipped. If it denies, the allow ACLs that it may restrict are skipped too, so send
 	// all ACLs in one request. Denials are added first, and repeating the call completes an import that has failed midway.
 	// For: operators.
@@ -372,7 +372,7 @@ type AccessServiceServer interface {
 	// For: operators.
 	// Needs: an administrator.
 	RemoveRules(context.Context, *RemoveRulesRequest) (*RemoveRulesResponse, error)
-	// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics, from level 14. Their principals need not exist.
+	// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics. Their principals need not exist.
 	// An ACL without an equivalent is skipped. If it denies, the allow ACLs that it may restrict are skipped too, so send
 	// all ACLs in one request. Denials are added first, and repeating the call completes an import that has failed midway.
 	// For: operators.

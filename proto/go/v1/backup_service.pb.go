@@ -1935,7 +1935,7 @@ type PromoteStandbyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Backup        *StandbyBackup         `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`    // the backup whose state the cluster will have
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`  // why a newer backup may exist and is not applied; empty: there is none
-	Fencing       bool                   `protobuf:"varint,3,opt,name=fencing,proto3" json:"fencing,omitempty"` // the promotion fences the former primary; never below level 15
+	Fencing       bool                   `protobuf:"varint,3,opt,name=fencing,proto3" json:"fencing,omitempty"` // the promotion fences the former primary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

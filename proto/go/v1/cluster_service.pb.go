@@ -2107,7 +2107,7 @@ func (x *RaiseLevelResponse) GetLevel() int32 {
 	return 0
 }
 
-// A broker whose part of a response is missing. Below level 3, those are all but the broker that responds.
+// A broker whose part of a response is missing.
 type UnansweredBroker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	BrokerId      int32                  `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`

@@ -79,8 +79,8 @@ type ClusterServiceClient interface {
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
 	// Lets a partition go on that has lost its majority for good: from the surviving replica with the longest log, or
 	// empty. Acknowledged records may be lost, and new records get their offsets. All other replicas are given up, and
-	// their brokers keep their files in quarantine/. Refused while the partition has a leader or a majority that answers,
-	// and below level 3. From level 14, the longest log may be that of a lost replica, which can need `mqctl log repair`.
+	// their brokers keep their files in quarantine/. Refused while the partition has a leader or a majority that answers.
+	// The longest log may be that of a lost replica, which can need `mqctl log repair`.
 	// For: operators.
 	// Needs: alter cluster.
 	RecoverPartition(ctx context.Context, in *RecoverPartitionRequest, opts ...grpc.CallOption) (*RecoverPartitionResponse, error)
@@ -329,8 +329,8 @@ type ClusterServiceServer interface {
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	// Lets a partition go on that has lost its majority for good: from the surviving replica with the longest log, or
 	// empty. Acknowledged records may be lost, and new records get their offsets. All other replicas are given up, and
-	// their brokers keep their files in quarantine/. Refused while the partition has a leader or a majority that answers,
-	// and below level 3. From level 14, the longest log may be that of a lost replica, which can need `mqctl log repair`.
+	// their brokers keep their files in quarantine/. Refused while the partition has a leader or a majority that answers.
+	// The longest log may be that of a lost replica, which can need `mqctl log repair`.
 	// For: operators.
 	// Needs: alter cluster.
 	RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error)

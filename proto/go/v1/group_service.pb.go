@@ -250,7 +250,6 @@ type ReceiveStart struct {
 	// How long this member may go without committing a response or a part of one, while another member waits for one of its
 	// partitions; 0: the default of the group. The member is then removed, and both may process the same records.
 	// The stream ends with an error whose metadata has `setting`: UNKNOWN_MEMBER with `manual`, and otherwise NO_LEADER.
-	// Below level 14, the time counts from the revocation.
 	RebalanceTimeoutMs int32 `protobuf:"varint,5,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"`
 	// For exactly-once processing. The broker commits nothing. For each response, call ProducerService.ProduceAtomic with
 	// your results and the response's `commit`, even if there are no results, and then send `processed`. If you give that
@@ -677,7 +676,7 @@ type Subscribe struct {
 	Format           BatchFormat    `protobuf:"varint,10,opt,name=format,proto3,enum=mq.v1.BatchFormat" json:"format,omitempty"`
 	IsolationLevel   IsolationLevel `protobuf:"varint,11,opt,name=isolation_level,json=isolationLevel,proto3,enum=mq.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	SessionTimeoutMs int32          `protobuf:"varint,12,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"` // 0: the default of the group
-	// 0: the default of the group. From level 14 the timeout restarts with each commit that advances over records that were
+	// 0: the default of the group. The timeout restarts with each commit that advances over records that were
 	// sent before the revocation, and with each commit without offsets.
 	RebalanceTimeoutMs int32 `protobuf:"varint,13,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"`
 	// True: the member keeps a revoked partition and can commit its offset until it sends `release`, or until the
@@ -686,7 +685,7 @@ type Subscribe struct {
 	// if the partition has come back at a later offset.
 	ExplicitRelease bool `protobuf:"varint,14,opt,name=explicit_release,json=explicitRelease,proto3" json:"explicit_release,omitempty"`
 	// Give each new stream of a member_id a higher number, such as the time. Then an abandoned stream whose join is late
-	// gets FENCED_EPOCH, and its successor stays. 0: none. Ignored below level 2 of the cluster.
+	// gets FENCED_EPOCH, and its successor stays. 0: none.
 	StreamNumber  int64 `protobuf:"varint,15,opt,name=stream_number,json=streamNumber,proto3" json:"stream_number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

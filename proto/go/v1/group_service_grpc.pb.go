@@ -62,8 +62,8 @@ type GroupServiceClient interface {
 	// The open stream replaces heartbeats. If it breaks or is cancelled, the member keeps its partitions for the session
 	// timeout: a new stream with the same member_id, on any broker, continues at the committed offsets. With the header
 	// `mq-leave-on-disconnect: true` the member leaves instead, unless the broker has ended the stream with a retriable error.
-	// A client that skips records which it already has should reconnect with the header `mq-resume-member: true`. From level 14,
-	// a removed member then gets UNKNOWN_MEMBER instead of rejoining, and must discard its positions.
+	// A client that skips records which it already has should reconnect with the header `mq-resume-member: true`.
+	// A removed member then gets UNKNOWN_MEMBER instead of rejoining, and must discard its positions.
 	// A connection counts as broken within 50 s if the client's host is unreachable, and within 120 s if its process is blocked.
 	//
 	// Changes of leaders and coordinators do not end the stream. These do:
@@ -274,8 +274,8 @@ type GroupServiceServer interface {
 	// The open stream replaces heartbeats. If it breaks or is cancelled, the member keeps its partitions for the session
 	// timeout: a new stream with the same member_id, on any broker, continues at the committed offsets. With the header
 	// `mq-leave-on-disconnect: true` the member leaves instead, unless the broker has ended the stream with a retriable error.
-	// A client that skips records which it already has should reconnect with the header `mq-resume-member: true`. From level 14,
-	// a removed member then gets UNKNOWN_MEMBER instead of rejoining, and must discard its positions.
+	// A client that skips records which it already has should reconnect with the header `mq-resume-member: true`.
+	// A removed member then gets UNKNOWN_MEMBER instead of rejoining, and must discard its positions.
 	// A connection counts as broken within 50 s if the client's host is unreachable, and within 120 s if its process is blocked.
 	//
 	// Changes of leaders and coordinators do not end the stream. These do:

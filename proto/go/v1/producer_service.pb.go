@@ -93,7 +93,7 @@ type ProduceRequest struct {
 	// Append only if this is the next offset of the partition, otherwise fail with UNEXPECTED_NEXT_OFFSET. Requires
 	// `partition`. With `producer`, a retry of a request that was appended succeeds, although the offset has moved on.
 	// A compacted topic takes records without a key only in such a request, for copies of logs, and keeps them.
-	// From level 14, its `kafka_batch` may also have gaps between its offsets, as a compacted batch does, if it has no producer.
+	// Its `kafka_batch` may also have gaps between its offsets, as a compacted batch does, if it has no producer.
 	ExpectedNextOffset *int64 `protobuf:"varint,10,opt,name=expected_next_offset,json=expectedNextOffset,proto3,oneof" json:"expected_next_offset,omitempty"`
 	// Append only if this broker leads the partition, otherwise fail at once with NOT_LEADER or NO_LEADER; 0: any broker.
 	// The request is still forwarded to that broker. So a client learns when the leader changes.

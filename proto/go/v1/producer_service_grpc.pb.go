@@ -40,7 +40,7 @@ type ProducerServiceClient interface {
 	// were. After a deadline or a cancellation, the records may or may not have been appended. Use ProduceOnce if you
 	// would send them again.
 	//
-	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
+	// A request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
 	// has no effect if the request has a producer ID or `expected_next_offset`. Otherwise it must be valid, and is refused
 	// together with `kafka_batch` or `leader_id`, and by ProduceStream.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
@@ -53,7 +53,7 @@ type ProducerServiceClient interface {
 	//
 	// The key is remembered for five minutes from the first attempt (groups.idempotency_window): the last attempt must have
 	// ended by then. A call that fails may have stored the records of some partitions, and a repeat stores the others.
-	// Calls that are in flight together may be appended in any order. From level 11 of the cluster on.
+	// Calls that are in flight together may be appended in any order.
 	// For: applications.
 	// Needs: write topic.
 	ProduceOnce(ctx context.Context, in *ProduceOnceRequest, opts ...grpc.CallOption) (*ProduceOnceResponse, error)
@@ -225,7 +225,7 @@ type ProducerServiceServer interface {
 	// were. After a deadline or a cancellation, the records may or may not have been appended. Use ProduceOnce if you
 	// would send them again.
 	//
-	// From level 11, a request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
+	// A request with the header Idempotency-Key is carried out as by ProduceOnce, with ACKS_MAJORITY. The header
 	// has no effect if the request has a producer ID or `expected_next_offset`. Otherwise it must be valid, and is refused
 	// together with `kafka_batch` or `leader_id`, and by ProduceStream.
 	// A gRPC response has the header Idempotent-Replayed only if the key took effect.
@@ -238,7 +238,7 @@ type ProducerServiceServer interface {
 	//
 	// The key is remembered for five minutes from the first attempt (groups.idempotency_window): the last attempt must have
 	// ended by then. A call that fails may have stored the records of some partitions, and a repeat stores the others.
-	// Calls that are in flight together may be appended in any order. From level 11 of the cluster on.
+	// Calls that are in flight together may be appended in any order.
 	// For: applications.
 	// Needs: write topic.
 	ProduceOnce(context.Context, *ProduceOnceRequest) (*ProduceOnceResponse, error)

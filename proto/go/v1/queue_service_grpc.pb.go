@@ -47,7 +47,7 @@ const (
 type QueueServiceClient interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.
-	// With the header `mq-keep-locks: true`, the locks outlast restarts and leader changes, from level 14.
+	// With the header `mq-keep-locks: true`, the locks outlast restarts and leader changes.
 	// For: applications.
 	// Needs: read topic, read group.
 	Pull(ctx context.Context, in *PullRequest, opts ...grpc.CallOption) (*PullResponse, error)
@@ -266,7 +266,7 @@ func (c *queueServiceClient) DeleteQueue(ctx context.Context, in *DeleteQueueReq
 type QueueServiceServer interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.
-	// With the header `mq-keep-locks: true`, the locks outlast restarts and leader changes, from level 14.
+	// With the header `mq-keep-locks: true`, the locks outlast restarts and leader changes.
 	// For: applications.
 	// Needs: read topic, read group.
 	Pull(context.Context, *PullRequest) (*PullResponse, error)

@@ -32,7 +32,7 @@ const (
 // Figures for overviews: lists with sizes, rates and lag, and their history. Any broker answers any of these calls.
 //
 // Responses leave out what the caller may not describe. A figure that is absent is unknown, mostly because a leader has
-// not answered. Below level 5, a broker does not ask the others for sizes, rates, the counts of queues, or history.
+// not answered.
 type StatsServiceClient interface {
 	// Lists topics with their size, traffic and lag.
 	// For: operators.
@@ -108,7 +108,7 @@ func (c *statsServiceClient) ReadHistory(ctx context.Context, in *ReadHistoryReq
 // Figures for overviews: lists with sizes, rates and lag, and their history. Any broker answers any of these calls.
 //
 // Responses leave out what the caller may not describe. A figure that is absent is unknown, mostly because a leader has
-// not answered. Below level 5, a broker does not ask the others for sizes, rates, the counts of queues, or history.
+// not answered.
 type StatsServiceServer interface {
 	// Lists topics with their size, traffic and lag.
 	// For: operators.

@@ -102,7 +102,6 @@ impl Transactions {
             if view.last_stable < view.high_watermark {
                 open.push(Open::Records { quorum, last_stable: view.last_stable });
             }
-            // Never forwarded: an older broker does not know this request.
             let (groups, request) = (&self.node.local.groups, Action::ListStaged(()).on(""));
             if quorum.is_coordinator()
                 && let Ok(Reply::Endings(page)) = groups.call(quorum, String::new(), request, view.term).await

@@ -68,7 +68,7 @@ impl KafkaAcls<'_> {
         if is_read_enough { Read } else { Alter }
     }
 
-    /// Checks a member's heartbeat. From level 14 a pattern is not refused: see [`KafkaAcls::permitted_topics`].
+    /// Checks a member's heartbeat. A pattern is not refused: see [`KafkaAcls::permitted_topics`].
     pub(super) fn authorize_member(
         self,
         group: &str,

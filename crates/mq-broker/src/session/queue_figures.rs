@@ -34,7 +34,7 @@ pub struct QueueFigures {
     pub delivered: Flow,
     /// Records that were accepted, since its leaders began.
     pub accepted: Flow,
-    /// Deliveries of records that may have been delivered before. `None` before level 14.
+    /// Deliveries of records that may have been delivered before. `None`: no leader has answered.
     pub redelivered_count: Option<u64>,
     /// The size of the values of the ready records, which is an estimate for a long queue. `None`: unknown.
     pub ready_bytes: Option<u64>,

@@ -107,7 +107,7 @@ impl StatsCalls<'_> {
         Ok(Answers { items: items.collect(), unanswered })
     }
 
-    /// The resource usage of the brokers that answer. Before level 14, only this broker does.
+    /// The resource usage of the brokers that answer.
     ///
     /// # Errors
     /// The client may not describe the cluster.

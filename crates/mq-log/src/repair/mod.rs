@@ -177,8 +177,7 @@ pub enum Refusal {
     /// The replica is a coordinator, and a cut would leave it without the snapshot that its log builds on.
     #[error(
         "it holds consumer groups, and their snapshot is corrupt or lies beyond the damage. Restore its files from a copy, \
-         or start the broker and run `mqctl partition recover TOPIC/N --give-up`, which recreates these groups without offsets. \
-         Below cluster level 3, use `mqd recover`"
+         or start the broker and run `mqctl partition recover TOPIC/N --give-up`, which recreates these groups without offsets"
     )]
     GroupsWithoutSnapshot,
     /// The replica's directory does not exist.

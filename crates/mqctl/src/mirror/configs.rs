@@ -115,7 +115,7 @@ impl Trial<'_> {
         Ok(self.nearest(value).await?.map_or(Translation::Unsupported, Translation::Nearest))
     }
 
-    /// A spelling of the value that the broker takes. Older brokers know only one.
+    /// A spelling of the value that the broker takes. Only its Kafka port translates those of Kafka.
     async fn same(&self, value: &str) -> Result<Option<String>, ClientError> {
         for spelling in [value.to_owned(), value.replace(' ', "").replace("uncompressed", "none")] {
             if self.accepts(&spelling).await? {
