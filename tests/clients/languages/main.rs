@@ -17,6 +17,7 @@ mod packages;
 mod program;
 #[path = "../../../crates/mq-auth/tests/auth/provider.rs"]
 mod provider;
+mod remote;
 mod scene;
 mod steps;
 mod stubs;

@@ -33,10 +33,17 @@ impl Scene {
         Scene { language, topic: "", cluster, endpoints, client, runtime, _dir: dir }
     }
 
+    /// The language's driver, with the brokers' addresses and without arguments.
+    pub(crate) fn driver(&self) -> Command {
+        let mut command = self.language.driver();
+        command.env("MQ_BROKERS", self.endpoints.join(","));
+        command
+    }
+
     /// A command of the language's driver for the topic; see `drivers/README.md`.
     pub(crate) fn command(&self, name: &str, words: &[&str]) -> Command {
-        let mut command = self.language.driver();
-        command.args([name, self.topic]).args(words).env("MQ_BROKERS", self.endpoints.join(","));
+        let mut command = self.driver();
+        command.args([name, self.topic]).args(words);
         command
     }
 
@@ -73,6 +80,11 @@ impl Scene {
         usize::try_from(self.wait_for_topic().partitions[0].leader_id - 1).expect("ids begin at 1")
     }
 
+    /// Creates a compacted topic, which refuses records without a key with `INVALID_REQUEST`.
+    pub(crate) fn create_refusing_topic(&mut self, topic: &'static str) {
+        self.on_topic(topic, |scene| scene.create_topic_with(1, 0, &[("cleanup.policy", "compact")]));
+    }
+
     /// Makes this the topic of the step, and creates it anew.
     pub(crate) fn replace_topic(&mut self, topic: &'static str, partition_count: i32) {
         self.topic = topic;
@@ -100,6 +112,27 @@ impl Scene {
         let request =
             v1::PeekRequest { topic: self.topic.into(), group: self.topic.into(), ..Default::default() };
         self.runtime.block_on(self.client.peek(request, 1_000)).expect("the queue exists")
+    }
+
+    /// Takes all running jobs of the queue from their workers, as an operator would.
+    pub(crate) fn release_locks(&self) {
+        let request = v1::ReleaseLocksRequest {
+            topic: self.topic.into(),
+            group: self.topic.into(),
+            ..Default::default()
+        };
+        self.runtime.block_on(self.client.release_locks(request)).expect("the queue exists");
+    }
+
+    /// Cancels a job of partition 0.
+    pub(crate) fn cancel(&self, offset: i64) {
+        let request = v1::CancelRequest {
+            topic: self.topic.into(),
+            group: self.topic.into(),
+            partition: 0,
+            offsets: vec![offset],
+        };
+        self.runtime.block_on(self.client.cancel_records(request)).expect("the queue exists");
     }
 
     /// Deletes the records of partition 0 before this offset.

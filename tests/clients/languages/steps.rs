@@ -1,6 +1,6 @@
 //! The list of steps. Each gets a running cluster and a topic name of its own, and leaves all brokers running.
 
-use crate::conformance::{calls, faults, handlers, logins, outages};
+use crate::conformance::{calls, faults, handlers, hosts, jobs, logins, outages, owners, poison, shop};
 use crate::scene::Scene;
 use crate::{examples, packages, stubs};
 
@@ -21,7 +21,7 @@ const fn long(name: &'static str, run: fn(&mut Scene)) -> Step {
     Step { is_short: false, ..short(name, run) }
 }
 
-pub(crate) const STEPS: [Step; 29] = [
+pub(crate) const STEPS: [Step; 46] = [
     short("create", calls::create),
     short("send", calls::send),
     short("keyed", calls::keyed),
@@ -30,12 +30,28 @@ pub(crate) const STEPS: [Step; 29] = [
     short("tail", calls::tail),
     short("trimmed", calls::trimmed),
     short("outcomes", handlers::outcomes),
+    short("owners", owners::failed_sends),
+    short("reports", owners::reports),
+    short("signals", jobs::signals),
+    short("hold-time", jobs::hold_time),
+    short("elsewhere", jobs::elsewhere),
+    short("postpone", jobs::postponing),
+    short("deadline", jobs::stop_deadline),
+    short("poison", poison::consumer_errors),
+    short("large", poison::large_results),
+    short("ambient", hosts::ambient_state),
+    short("traces", hosts::traces),
+    short("bytes", hosts::byte_types),
+    short("test-broker", hosts::test_broker),
+    short("crowd", hosts::many_workers),
     short("forward", handlers::forward),
     short("lost-send", handlers::lost_send),
     short("sigterm", handlers::sigterm),
     short("scale-out", handlers::scale_out),
     long("hung", handlers::hung),
     short("partition", outages::unavailable_partition),
+    short("stalled", owners::stalled_sends),
+    short("silent", jobs::silent_broker),
     long("timeouts", outages::own_timeouts),
     long("standby", outages::switchover),
     short("login", logins::login),
@@ -44,6 +60,7 @@ pub(crate) const STEPS: [Step; 29] = [
     long("kills", faults::kills),
     long("reboot", faults::reboot),
     long("paused", faults::paused_broker),
+    long("shop", shop::all_troubles),
     long("nginx", faults::nginx),
     short("examples", examples::examples),
     long("failover", examples::failover),

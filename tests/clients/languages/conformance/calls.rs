@@ -1,15 +1,11 @@
 //! The calls of a library on a healthy cluster.
 
+use super::now_ms;
 use crate::program::Program;
 use crate::scene::Scene;
 use mq_client::partitioner::Partitioner;
 use mq_client::{ProducerRecord, v1};
 use mq_tests::process::pause;
-use std::time::UNIX_EPOCH;
-
-fn now_ms() -> u128 {
-    UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis()
-}
 
 pub(crate) fn create(scene: &mut Scene) {
     assert!(scene.spawn("create", &[]).finish().is_empty());

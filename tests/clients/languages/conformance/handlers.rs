@@ -72,8 +72,7 @@ pub(crate) fn forward(scene: &mut Scene) {
 
 /// A handler's send fails, and the program never looks at the result. Its input must not count as processed.
 pub(crate) fn lost_send(scene: &mut Scene) {
-    // A compacted topic refuses records without a key.
-    scene.on_topic("lost-send-out", |scene| scene.create_topic_with(1, 0, &[("cleanup.policy", "compact")]));
+    scene.create_refusing_topic("lost-send-out");
     scene.create_topic(1);
     scene.configure_queue(&[("attempts.max", "1")]);
     scene.append_values(["a"]);

@@ -4,18 +4,27 @@
 pub(crate) mod calls;
 pub(crate) mod faults;
 pub(crate) mod handlers;
+pub(crate) mod hosts;
+pub(crate) mod jobs;
 mod load;
 pub(crate) mod logins;
 pub(crate) mod outages;
+pub(crate) mod owners;
+pub(crate) mod poison;
+pub(crate) mod shop;
 
 use crate::program::Program;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Lets time pass in which something must not happen, or in which a deadline runs out.
 #[expect(clippy::disallowed_methods, reason = "no event is awaited")]
 pub(crate) fn let_pass(time: Duration) {
     std::thread::sleep(time);
+}
+
+fn now_ms() -> u128 {
+    UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis()
 }
 
 /// The number at the beginning of a consumer's or worker's line.
