@@ -87,6 +87,9 @@ pub(crate) fn elsewhere(scene: &mut Scene) {
     for is_released in [true, false] {
         let mut holders = vec![holder];
         for _ in 0..ROUND_COUNT {
+            // Workers take turns. After this job, it would be the holder's turn again.
+            scene.append_values(["between"]);
+            next_job(&mut workers).1.succeed();
             scene.wait_for_queue(|queue| queue.consumers.iter().filter(|it| it.waiting).count() == 2);
             if is_released {
                 scene.release_locks();
@@ -101,7 +104,7 @@ pub(crate) fn elsewhere(scene: &mut Scene) {
     }
 }
 
-/// Waits for the only job, and returns it with the index of its worker.
+/// Waits for the next job, and returns it with the index of its worker.
 fn next_job(workers: &mut [Remote]) -> (usize, Thread) {
     wait_for(|| {
         let mut jobs = workers.iter_mut().map(|worker| worker.arrived().pop()).enumerate();

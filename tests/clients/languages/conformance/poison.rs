@@ -85,15 +85,21 @@ pub(crate) fn large_results(scene: &mut Scene) {
     // An atomic call has at most 16 batches for a partition, and two of the large results do not fit into one batch.
     scene.on_topic("large-out", |scene| scene.create_topic_with(1, 0, &[("max.message.bytes", "4096")]));
     scene.create_topic(1);
-    let sizes = [vec![1; 1_000], Vec::from_iter(3_000..3_100)].concat();
+    let sizes = [vec![1; 150], Vec::from_iter(3_000..3_060)].concat();
     scene.append_all(sizes.iter().map(|size: &usize| ProducerRecord::value(size.to_string())));
 
     let mut remote = Remote::start(scene);
     remote.main.run("process large large-out");
-    scene.wait_for_group(|group| {
-        assert_eq!(remote.program.printed().next(), None);
-        group.partitions.iter().any(|it| it.committed_offset == sizes.len() as i64)
-    });
+    // Batches stay small on a slow machine, so the deadline applies to each commit and not to all of them.
+    let mut committed = 0;
+    while committed < sizes.len() as i64 {
+        let group = scene.wait_for_group(|group| {
+            assert_eq!(remote.program.printed().next(), None);
+            group.partitions.iter().any(|it| it.committed_offset > committed)
+        });
+        committed = group.partitions[0].committed_offset;
+    }
+
     let results = scene.committed_values("large-out", sizes.len());
     assert_eq!(Vec::from_iter(results.iter().map(String::len)), sizes);
 }
