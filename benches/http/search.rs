@@ -31,7 +31,7 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         for number in 0..RECORD_COUNT {
             drop(filler.send(ProducerRecord::value(order(number))).await);
         }
-        filler.flush().await;
+        filler.flush().await?;
         scan(client, TEXT, false, &mut 0.0).await?;
         for (name, filter, is_backward, target) in SCANS {
             let mut rates = Vec::new();

@@ -103,7 +103,7 @@ impl Writer {
     /// Returns how many records were sent.
     async fn finish(self) -> Result<usize> {
         drop(self.deliveries);
-        self.producer.close().await;
+        self.producer.close().await?;
         self.acknowledged.await?
     }
 }

@@ -18,7 +18,6 @@ use crate::{
     error::{Attempt, ClientError},
     jitter::jittered,
     options::Options,
-    producer::Ledger,
 };
 
 /// The pause between two attempts. A broker may ask for a longer one.
@@ -28,7 +27,6 @@ const RETRY_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 1_000 };
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) brokers: Arc<Brokers>,
-    pub(crate) ledger: Arc<Ledger>,
 }
 
 /// The response to one attempt of a call.
@@ -92,7 +90,7 @@ impl Client {
         if given.is_empty() {
             given.push(Connection::new(crate::DEFAULT_ENDPOINT, &options)?);
         }
-        let client = Client { brokers: Brokers::start(&given, options).await, ledger: Arc::default() };
+        let client = Client { brokers: Brokers::start(&given, options).await };
         if !client.brokers.up().is_empty() {
             return Ok(client);
         }

@@ -3,8 +3,11 @@
 //! The broker sends the heartbeats, so the consumer needs no task of its own. It commits, releases and reconnects
 //! within the application's calls, and so never while the application is in the middle of its records.
 
+mod dead_letter;
+mod earlier_sends;
 mod inbox;
 mod partitions;
+mod run;
 mod start;
 mod stream;
 
@@ -17,12 +20,14 @@ use mq_proto::v1::{
 };
 use tokio::time::{Instant, timeout};
 
+pub use self::run::{ErrorHandler, Recovery};
 use self::{
+    earlier_sends::EarlierSends,
     inbox::Batching,
     partitions::Partitions,
     stream::{Received, Stream},
 };
-use crate::{client::Client, error::ClientError, producer::EarlierSends};
+use crate::{client::Client, error::ClientError};
 
 /// The shortest `commit_interval`. An idle consumer wakes up once in each.
 const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -56,6 +61,8 @@ pub struct ConsumerOptions {
     pub isolation_level: IsolationLevel,
     /// How long the consumer tries to open a stream, at first and after its connection was lost.
     pub reconnect_timeout: Duration,
+    /// Chooses what [`Consumer::run`] does with a record whose handler has failed; `None`: it ends with the error.
+    pub error_handler: Option<ErrorHandler>,
 }
 
 impl Default for ConsumerOptions {
@@ -72,6 +79,7 @@ impl Default for ConsumerOptions {
             format: BatchFormat::Records,
             isolation_level: IsolationLevel::Unspecified,
             reconnect_timeout: Duration::from_secs(30),
+            error_handler: None,
         }
     }
 }
@@ -100,8 +108,8 @@ pub enum ConsumerEvent {
 /// another one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for
 /// its session timeout.
 ///
-/// An automatic commit is postponed until the records that the client's producers were given before have their outcomes, and
-/// consumption continues meanwhile. If one of those records fails and its [`Delivery`](crate::Delivery) was not awaited, the
+/// An automatic commit is postponed until the earlier sends of the task that calls [`Consumer::next`] have their outcomes,
+/// and consumption continues meanwhile. If one of those records fails and its [`Delivery`](crate::Delivery) was not awaited, the
 /// consumer returns that error, and goes back to its latest commit or seek. A failure is ignored if there is nothing to commit.
 #[derive(Debug)]
 pub struct Consumer {
@@ -114,6 +122,7 @@ pub struct Consumer {
     committed_at: Instant,
     is_static: bool,
     format: BatchFormat,
+    error_handler: Option<ErrorHandler>,
 }
 
 impl Client {
@@ -143,7 +152,8 @@ impl Client {
         };
         let starts_at_end = options.start.spec == Some(Spec::Anchor(Anchor::Latest.into()));
         let mut consumer = Consumer {
-            earlier_sends: options.commit_interval.map(|_| self.ledger.subscribe()),
+            earlier_sends: options.commit_interval.map(|_| EarlierSends::default()),
+            error_handler: options.error_handler,
             client: self.clone(),
             is_static: !subscribe.instance_id.is_empty(),
             format: options.format,
@@ -185,8 +195,13 @@ impl Consumer {
     /// Fails if the last records took longer than [`ConsumerOptions::rebalance_timeout`] while another member waited for
     /// a partition. The group gets those records again, and the next call rejoins it.
     pub async fn next(&mut self) -> Result<FetchedPartition, ClientError> {
+        self.follow_current_task();
+        self.next_records().await
+    }
+
+    async fn next_records(&mut self) -> Result<FetchedPartition, ClientError> {
         loop {
-            match self.next_event().await? {
+            match self.receive_event().await? {
                 ConsumerEvent::Records(fetched) => return Ok(fetched),
                 // Unreported, slow members could evict each other and repeat the same records for ever.
                 ConsumerEvent::CommitFailed(error) if error.is_eviction() => return Err(error),
@@ -200,6 +215,17 @@ impl Consumer {
     /// After an error of one partition, call again to read the others, and use [`Consumer::seek`] to read the failed
     /// one again. The future can be dropped at any time.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ClientError> {
+        self.follow_current_task();
+        self.receive_event().await
+    }
+
+    fn follow_current_task(&mut self) {
+        if let Some(sends) = &mut self.earlier_sends {
+            sends.new.follow_current_task();
+        }
+    }
+
+    async fn receive_event(&mut self) -> Result<ConsumerEvent, ClientError> {
         self.mark_processed();
         loop {
             if let Some(event) = self.partitions.next_notice() {
@@ -283,16 +309,19 @@ impl Consumer {
     }
 
     async fn commit_at_close(&mut self) -> Result<(), ClientError> {
-        if let Some(sends) = &mut self.earlier_sends
-            && self.partitions.has_unsent_commit()
-        {
-            sends.begin_settling();
-            let waited = self.client.options().request_timeout;
-            let settled = timeout(waited, sends.settled()).await;
-            settled.map_err(|_| ClientError::TimedOut { endpoint: self.client.endpoint(), waited })?;
-            sends.finish_settling()?;
-        }
-        self.commit_processed().await
+        let Some(sends) = self.earlier_sends.as_mut().filter(|_| self.partitions.has_unsent_commit()) else {
+            return self.commit_processed().await;
+        };
+
+        self.partitions.postpone_commit();
+        sends.begin_settling();
+        let waited = self.client.options().request_timeout;
+        let settled = timeout(waited, sends.settled()).await;
+        settled.map_err(|_| ClientError::TimedOut { endpoint: self.client.endpoint(), waited })?;
+
+        let sent = self.rewind_after_failed_send();
+        let committed = self.commit_processed().await;
+        sent.and(committed)
     }
 
     /// The member's id, as descriptions of the group show it.
@@ -332,7 +361,8 @@ impl Consumer {
             self.partitions.postpone_commit();
             sends.begin_settling();
         } else {
-            sends.forget_settled();
+            // There is nothing to commit, so no failure concerns the consumer.
+            sends.new.ledger().forget_settled();
         }
     }
 
@@ -344,14 +374,24 @@ impl Consumer {
             return Ok(());
         }
 
-        if let Err(error) = sends.finish_settling() {
-            // The input of the later sends is returned again too, so their failures need no second rewind.
-            sends.forget_settled();
-            self.partitions.rewind();
-            return Err(error);
-        }
+        self.rewind_after_failed_send()?;
         self.stream.send(self.partitions.commit_postponed());
         Ok(())
+    }
+
+    /// Ends the wait of the postponed commit, whose sends must be settled.
+    fn rewind_after_failed_send(&mut self) -> Result<(), ClientError> {
+        let Some(sends) = &mut self.earlier_sends else { return Ok(()) };
+        let settled = sends.finish_settling();
+        let Some(error) = settled.failure() else { return Ok(()) };
+
+        if let Some(failed) = settled.failed_inputs() {
+            self.partitions.keep_progress_before(&failed);
+        }
+        // The input of the later sends is returned again too, so their failures need no second rewind.
+        sends.new.ledger().forget_settled();
+        self.partitions.rewind();
+        Err(error)
     }
 
     /// The same as [`Consumer::receive`], but also returns when a postponed commit can be sent.

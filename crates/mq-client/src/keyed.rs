@@ -10,6 +10,7 @@ use crate::{
     client::{Client, Reply},
     connection::Connection,
     error::ClientError,
+    hooks::OutcomeCallback,
     producer::ProducerRecord,
 };
 
@@ -77,6 +78,7 @@ impl Client {
             return self.produce_atomic(writes, options).await;
         }
 
+        let (writes, callbacks) = self.apply_send_hook(writes);
         let write = by_topic(writes).pop().unwrap_or_default();
         let mut request = v1::ProduceOnceRequest { idempotency_key: options.key(), ..Default::default() };
         topic.clone_into(&mut request.topic);
@@ -84,7 +86,7 @@ impl Client {
         request.partitions = write.partitions;
         request.compression = options.compression.into();
 
-        let response = self.repeat(request, rpc!(producer.produce_once)).await?;
+        let response = report(self.repeat(request, rpc!(producer.produce_once)).await, callbacks)?;
         Ok(Stored {
             partitions: response.partitions,
             offsets: response.offsets,
@@ -100,6 +102,7 @@ impl Client {
         writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
         options: KeyedOptions,
     ) -> Result<Stored, ClientError> {
+        let (writes, callbacks) = self.apply_send_hook(writes);
         let request = v1::ProduceAtomicRequest {
             idempotency_key: options.key(),
             writes: by_topic(writes),
@@ -107,12 +110,23 @@ impl Client {
             compression: options.compression.into(),
         };
 
-        let response = self.repeat(request, rpc!(producer.produce_atomic)).await?;
+        let response = report(self.repeat(request, rpc!(producer.produce_atomic)).await, callbacks)?;
         Ok(Stored {
             partitions: response.partitions,
             offsets: response.offsets,
             is_repeat: response.is_repeat,
         })
+    }
+
+    fn apply_send_hook<Topic: AsRef<str>>(
+        &self,
+        writes: impl IntoIterator<Item = (Topic, ProducerRecord)>,
+    ) -> (Vec<(Topic, ProducerRecord)>, Vec<OutcomeCallback>) {
+        let mut writes = Vec::from_iter(writes);
+        let Some(hook) = &self.options().send_hook else { return (writes, Vec::new()) };
+        let callbacks =
+            writes.iter_mut().filter_map(|(topic, record)| hook.apply(topic.as_ref(), record)).collect();
+        (writes, callbacks)
     }
 
     /// Sends a request until it succeeds or cannot, also after an unknown outcome and while no broker is up.
@@ -143,6 +157,17 @@ impl Client {
             }
         }
     }
+}
+
+/// Passes the outcome of a call to the send hook's callbacks.
+fn report<Res>(
+    outcome: Result<Res, ClientError>,
+    callbacks: Vec<OutcomeCallback>,
+) -> Result<Res, ClientError> {
+    for callback in callbacks {
+        callback(outcome.as_ref().map(drop));
+    }
+    outcome
 }
 
 /// One message for each run of records that have the same topic.

@@ -1,6 +1,7 @@
 //! The Rust client of mq: a [`Client`] for unary calls, a [`Producer`] that batches and pipelines records, a
 //! [`Consumer`] that reads as a member of a group, a [`Reader`] that reads the partitions that it is told to, a
 //! [`QueueConsumer`] that acknowledges record by record, and a [`Processor`] whose results are stored exactly once.
+//! [`Client::work`], [`Consumer::run`] and [`Processor::run`] call a handler instead of returning records.
 //!
 //! Requests and responses are the messages of `mq_proto::v1`, re-exported as [`v1`]. This crate adds the connection,
 //! batching, partitioning, credit, retries of requests that were certainly not carried out, and errors that say what a
@@ -76,6 +77,24 @@
 //! # Working on a queue
 //!
 //! ```no_run
+//! use mq_client::{Client, ClientError, WorkOptions, reject};
+//!
+//! # async fn send_mail(_: &str) -> std::io::Result<()> { Ok(()) }
+//! # async fn work(client: Client) -> Result<(), ClientError> {
+//! let options = WorkOptions { concurrency: 8, ..WorkOptions::default() };
+//! client.work("mailers", ["mails"], options, tokio::signal::ctrl_c(), async |job| {
+//!     let address = str::from_utf8(job.record.value()).map_err(reject)?;
+//!     tokio::select! {
+//!         sent = send_mail(address) => Ok(sent?),
+//!         cause = job.signal.raised() => Err(cause.into()),
+//!     }
+//! }).await
+//! # }
+//! ```
+//!
+//! A [`QueueConsumer`] leaves the acks to the application:
+//!
+//! ```no_run
 //! use mq_client::{Client, ClientError, QueueOptions};
 //!
 //! # async fn work(client: Client) -> Result<(), ClientError> {
@@ -104,6 +123,8 @@ mod environment;
 mod error;
 mod exchanges;
 mod groups;
+mod handler;
+mod hooks;
 mod jitter;
 mod keyed;
 mod metadata;
@@ -118,21 +139,27 @@ mod reader;
 mod search;
 mod security;
 mod stats;
+mod testing;
 mod transactions;
+mod worker;
 
 pub use backups::Verification;
 pub use client::Client;
-pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
+pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions, ErrorHandler, Recovery};
 pub use decisions::UnresolvedHalves;
 pub use environment::{endpoints_from_env, env_variable, parse_endpoint};
 pub use error::{Attempt, ClientError, Failure};
+pub use handler::{HandlerError, ReceivedRecord, RunError};
+pub use hooks::{HandlerHook, Handling, Outgoing, SendHook};
 pub use keyed::{KeyedOptions, Stored};
 pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};
 pub use options::{DEFAULT_ENDPOINT, Options};
 pub use processor::Processor;
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
-pub use queue_consumer::{Locks, QueueConsumer, QueueEvent, QueueOptions};
+pub use queue_consumer::{JobSignal, Locks, QueueConsumer, QueueEvent, QueueOptions, SignalCause};
 pub use reader::{Reader, ReaderOptions};
 pub use search::Search;
 pub use security::{Credentials, Tls};
+pub use testing::TestBroker;
+pub use worker::{FencingToken, Job, WorkOptions, postpone, reject, retry_after};

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::security::{Credentials, Tls};
+use crate::{
+    hooks::{HandlerHook, SendHook},
+    security::{Credentials, Tls},
+};
 
 /// The address on which a broker listens by default.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:9650";
@@ -40,6 +43,10 @@ pub struct Options {
     pub keep_alive_interval: Duration,
     /// How often the client looks for changes of brokers, leaders, partitions and limits when no error suggests one.
     pub metadata_refresh_interval: Duration,
+    /// Is called for each record that is sent.
+    pub send_hook: Option<SendHook>,
+    /// Wraps each run of a handler.
+    pub handler_hook: Option<HandlerHook>,
 }
 
 impl Default for Options {
@@ -57,6 +64,8 @@ impl Default for Options {
             connection_window_bytes: 32 << 20,
             keep_alive_interval: Duration::from_secs(20),
             metadata_refresh_interval: Duration::from_secs(5),
+            send_hook: None,
+            handler_hook: None,
         }
     }
 }

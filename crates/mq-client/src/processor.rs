@@ -1,7 +1,8 @@
 //! Exactly-once processing: receives records in a group, and stores their results together with their offset.
 
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
+use futures::FutureExt;
 use mq_proto::v1::{
     ErrorReason, GroupOffsets, Processed, ReceiveRequest, ReceiveResponse, ReceiveStart,
     receive_request::Action,
@@ -9,8 +10,15 @@ use mq_proto::v1::{
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    call::Call, client::Client, connection::Connection, error::ClientError, jitter::jittered,
-    keyed::KeyedOptions, producer::ProducerRecord, reader::RETRY_PAUSE,
+    call::Call,
+    client::Client,
+    connection::Connection,
+    error::ClientError,
+    handler::{HandlerError, ReceivedRecord, RunError, panic_error},
+    jitter::jittered,
+    keyed::KeyedOptions,
+    producer::ProducerRecord,
+    reader::RETRY_PAUSE,
 };
 
 /// How long a fenced member waits for the end of its call, which gives the reason.
@@ -78,6 +86,78 @@ impl Processor {
         assert!(self.call.is_none(), "options are set before `next`");
         self.start.rebalance_timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         self
+    }
+
+    /// Passes batches of records to `handler` until `stop` completes, and stores the results that it returns, each with its
+    /// topic. If the results of a batch are too large for one call, the handler gets half as many records.
+    pub async fn run<
+        Topic: AsRef<str>,
+        Handled: Future<Output = Result<Vec<(Topic, ProducerRecord)>, HandlerError>>,
+    >(
+        mut self,
+        stop: impl Future,
+        mut handler: impl FnMut(Vec<ReceivedRecord>) -> Handled,
+    ) -> Result<(), RunError> {
+        let mut stop = pin!(stop.map(drop));
+        let mut count_max = usize::MAX;
+        loop {
+            let batch = tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                batch = self.next() => batch?,
+            };
+            let named = batch.topic_partition.unwrap_or_default();
+            let received =
+                |record| ReceivedRecord { topic: named.topic.clone(), partition: named.partition, record };
+            let records = Vec::from_iter(batch.records.into_iter().map(received));
+
+            // Large results may have been an exception.
+            count_max = count_max.saturating_mul(2);
+            self.process(&records, &mut count_max, &mut handler).await?;
+        }
+    }
+
+    /// Finishes a batch in parts of at most `count_max` records, and lowers that if need be.
+    async fn process<
+        Topic: AsRef<str>,
+        Handled: Future<Output = Result<Vec<(Topic, ProducerRecord)>, HandlerError>>,
+    >(
+        &mut self,
+        mut records: &[ReceivedRecord],
+        count_max: &mut usize,
+        handler: &mut impl FnMut(Vec<ReceivedRecord>) -> Handled,
+    ) -> Result<(), RunError> {
+        if records.is_empty() {
+            self.finish(Vec::<(Topic, ProducerRecord)>::new()).await?;
+        }
+
+        while !records.is_empty() {
+            let (part, rest) = records.split_at(records.len().min(*count_max));
+            let handled = AssertUnwindSafe(async { handler(part.to_vec()).await }).catch_unwind().await;
+            let handled = handled.unwrap_or_else(|panic| Err(panic_error(&*panic)));
+            let results = handled.map_err(|error| part[0].failed_with(error))?;
+
+            let stored = match rest.first() {
+                Some(next) => self.store(results, self.commit_before(next.record.offset), None).await,
+                None => self.finish(results).await,
+            };
+            match stored {
+                Ok(true) => records = rest,
+                Ok(false) => break,
+                Err(error) if may_be_about_size(&error) && part.len() > 1 => {
+                    *count_max = part.len() / 2;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// The commit of the unfinished records before this offset.
+    fn commit_before(&self, next_offset: i64) -> GroupOffsets {
+        let mut part = self.unfinished.clone().expect("a part is finished after `next`");
+        part.offsets.iter_mut().for_each(|next| next.next_offset = next_offset);
+        part
     }
 
     /// The next records of one partition; there may be none. If the last ones were not finished, the group gets them again.
@@ -174,15 +254,14 @@ impl Processor {
             self.unfinished_offsets.contains(&offset),
             "offset {offset} is not among the unfinished records"
         );
-        // The batch and the call are put back only on success. Otherwise a later commit could pass over this part.
-        let whole = self.unfinished.take().expect("`finish_through` follows `next`");
-        let mut call = self.call.take();
+        let part = self.commit_before(offset + 1);
 
-        let mut part = whole.clone();
-        part.offsets.iter_mut().for_each(|next| next.next_offset = offset + 1);
+        // The batch and the call are put back only on success. Otherwise a later commit could pass over this part.
+        let whole = self.unfinished.take();
+        let mut call = self.call.take();
         let is_stored = self.store(results, part, call.as_mut()).await?;
         if is_stored {
-            self.unfinished = Some(whole);
+            self.unfinished = whole;
             self.unfinished_offsets.start = offset + 1;
             self.is_committed = self.unfinished_offsets.is_empty();
             self.call = call;
@@ -217,6 +296,11 @@ impl Processor {
         let request = ReceiveRequest { action: Some(action) };
         self.call.take_if(|call| call.actions.try_send(request).is_err());
     }
+}
+
+/// A call with too many batches for one partition is refused as invalid.
+fn may_be_about_size(error: &ClientError) -> bool {
+    matches!(error.reason(), ErrorReason::BatchTooLarge | ErrorReason::InvalidRequest)
 }
 
 /// Fails if the call has ended with a rebalance timeout. Slow members that rejoined silently could evict each other for ever.

@@ -5,6 +5,7 @@
 
 mod acks;
 mod batch_size;
+mod signal;
 mod state;
 mod stream;
 mod taken;
@@ -16,6 +17,8 @@ use bytes::Bytes;
 use mq_proto::v1::{Ack, AckAction, AckResult, ErrorReason, LockedRecords};
 use tokio::time::{Instant, timeout};
 
+pub use self::signal::{JobSignal, SignalCause};
+pub(crate) use self::state::duration;
 use self::{state::State, stream::Stream, task::Task};
 use crate::{
     client::Client,
@@ -84,7 +87,7 @@ pub enum QueueEvent {
 /// [`QueueOptions::hold_max`]. The stream runs on a thread of the library, so the application may block. A record whose
 /// token is dropped without an ack comes again after [`QueueOptions::lock`].
 ///
-/// When its stream is interrupted, the consumer resumes its session on any broker. It keeps the records that the
+/// When its stream is interrupted, or its broker is silent for a few seconds while it holds records, the consumer resumes its session on any broker. It keeps the records that the
 /// application has taken, and no attempt is counted for the others. If the session is not resumed within 10 s, for example
 /// because the process was killed, all its records come again. Dropping the consumer ends the session in the background.
 #[derive(Debug)]
@@ -123,7 +126,25 @@ impl Client {
 
         let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         let stream = Stream::new(self.clone(), group, topics, &options, locks);
-        let task = Task::spawn(stream, State::new(options));
+        self.start_queue_consumer(stream, State::new(options)).await
+    }
+
+    /// The consumer of a worker. It takes no records before [`QueueConsumer::answer_and_ask`], and a `hold_max` of zero
+    /// leaves the hold time to the queue.
+    pub(crate) async fn worker_consumer(
+        &self,
+        group: &str,
+        topics: Vec<String>,
+        options: QueueOptions,
+    ) -> Result<QueueConsumer, ClientError> {
+        let stream = Stream::new(self.clone(), group, topics, &options, Locks::Durable);
+        let mut state = State::new(options);
+        state.set_room(0);
+        self.start_queue_consumer(stream, state).await
+    }
+
+    async fn start_queue_consumer(&self, stream: Stream, state: State) -> Result<QueueConsumer, ClientError> {
+        let task = Task::spawn(stream, state);
         task.wait_for(|state| state.has_started().then_some(())).await?;
         Ok(QueueConsumer { client: self.clone(), task, failure: None })
     }
@@ -156,6 +177,37 @@ impl QueueConsumer {
         self.task.change(|state| state.acknowledge(ack, Instant::now()))
     }
 
+    /// The signal that is raised if the lock of this record ends before its ack, for example because an operator cancels
+    /// it. Acknowledge the record nevertheless. The signal of a record that the consumer does not hold is already raised.
+    pub fn signal(&self, lock_token: &Bytes) -> JobSignal {
+        self.task.change(|state| state.signal(lock_token))
+    }
+
+    /// Sends a worker's acks, and says how many more records it can begin. In one step, these leave the concurrency that
+    /// the broker knows unchanged.
+    pub(crate) fn answer_and_ask(&mut self, acks: impl Iterator<Item = Ack>, room: usize) {
+        self.task.change(|state| {
+            for ack in acks {
+                state.acknowledge(ack, Instant::now());
+            }
+            state.set_room(room);
+        });
+    }
+
+    /// Renews a lock, which then ends at that time even if `hold_max` is longer. Returns the number of the ack.
+    pub(crate) fn set_hold_time(&mut self, lock_token: &Bytes, duration: Duration) -> i64 {
+        self.task.change(|state| state.set_hold_time(lock_token, duration, Instant::now()))
+    }
+
+    /// Answers records whose locks have ended. The result of that ack is of no interest.
+    pub(crate) fn forget(&mut self, ack: Ack) {
+        self.task.change(|state| state.forget(ack));
+    }
+
+    pub(crate) fn stop_and_give_back(&mut self) {
+        self.task.change(State::close);
+    }
+
     /// Asks the broker for no more records. Those that are on their way still come, and acks go on.
     pub fn stop(&mut self) {
         self.task.change(State::stop);
@@ -170,7 +222,7 @@ impl QueueConsumer {
     /// Gives back the records that the application has not taken, without counting an attempt, and flushes. Those that
     /// it has taken and not acknowledged come again, as after a failed attempt.
     pub async fn close(mut self) -> Result<(), ClientError> {
-        self.task.change(State::close);
+        self.stop_and_give_back();
         let flushed = self.flush_until(State::is_drained).await;
 
         // Between two calls, records that a stopped broker has left locked can only be returned on the next one.
@@ -198,6 +250,6 @@ impl QueueConsumer {
     }
 }
 
-fn ack(action: AckAction, lock_tokens: impl IntoIterator<Item = Bytes>) -> Ack {
+pub(crate) fn ack(action: AckAction, lock_tokens: impl IntoIterator<Item = Bytes>) -> Ack {
     Ack { lock_tokens: lock_tokens.into_iter().collect(), action: action.into(), ..Ack::default() }
 }

@@ -247,7 +247,7 @@ async fn produce(producer: &Producer, lines: &[&[u8]], numbers: Range<usize>) ->
             ProducerRecord { partition: Some(partition), ..ProducerRecord::value(lines[number].to_vec()) };
         deliveries.push(producer.send(record).await);
     }
-    producer.flush().await;
+    producer.flush().await.context("a line was not stored")?;
     for (number, delivery) in numbers.zip(deliveries) {
         let ack = delivery.await.with_context(|| format!("line {} was not stored", number + 1))?;
         let (partition, offset) = (number % PARTITION_COUNT, number / PARTITION_COUNT);

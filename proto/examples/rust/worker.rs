@@ -1,25 +1,19 @@
-//! Prints records of the topic `hello`, and accepts each. Those that it does not get to accept go to another worker.
-use mq_client::{Client, QueueOptions};
+//! Prints records of the topic `hello`, four at a time. A job whose handler fails is retried.
+use std::time::Duration;
+
+use mq_client::{Client, WorkOptions};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env().await?;
-    // Records stay locked for up to 30 minutes (`hold_max`), even if the connection breaks or a broker restarts.
-    let mut worker = client.queue_consumer("workers", ["hello"], QueueOptions::default()).await?;
-
     let mut terminate = signal(SignalKind::terminate())?;
-    loop {
-        let locked = tokio::select! {
-            biased;
-            _ = terminate.recv() => break,
-            locked = worker.next() => locked?,
-        };
-        for delivery in locked.deliveries {
-            let record = delivery.record.unwrap_or_default();
-            println!("{} {}", record.offset, String::from_utf8_lossy(record.value()));
-            worker.accept([delivery.lock_token]);
-        }
-    }
-    Ok(worker.close().await?)
+    let stop_timeout = Some(Duration::from_secs(20));
+    let options = WorkOptions { concurrency: 4, stop_timeout, ..Default::default() };
+
+    let worker = client.work("workers", ["hello"], options, terminate.recv(), async |job| {
+        println!("{} {}", job.record.offset, str::from_utf8(job.record.value())?);
+        Ok(())
+    });
+    Ok(worker.await?)
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{ConsumerEvent, inbox::Inbox};
 use crate::{
     error::{ClientError, refusal},
+    producer::Input,
     reader::with_partition,
 };
 
@@ -237,6 +238,22 @@ impl Partitions {
         }
     }
 
+    /// Whether the member has had the partition that the application is working on ever since, and may keep it.
+    pub(super) fn owns_current_records(&self) -> bool {
+        let key = self.working_on.as_ref().filter(|key| !self.revoked.contains(key));
+        key.and_then(|key| self.progress.get(key)).is_some_and(|progress| progress.unprocessed.is_some())
+    }
+
+    /// Keeps the records that the application is working on out of the last commit of a partition that was taken away.
+    pub(super) fn put_back_current_records(&mut self) {
+        assert!(!self.owns_current_records(), "the records after these would still be returned");
+        if let Some(progress) = self.working_on.take().and_then(|key| self.progress.get_mut(&key))
+            && let Some(first) = progress.unprocessed.take()
+        {
+            progress.position = first;
+        }
+    }
+
     /// Marks the records that the application is working on as processed, up to and including this offset.
     pub(super) fn mark_processed_through(&mut self, offset: i64) -> Result<(), ClientError> {
         let invalid = || {
@@ -281,6 +298,21 @@ impl Partitions {
 
     pub(super) fn has_unsent_commit(&self) -> bool {
         self.progress.values().any(Progress::has_unsent_commit)
+    }
+
+    /// Makes the next rewind go back only to the failed records, or to the offsets of the postponed commit.
+    pub(super) fn keep_progress_before(&mut self, failed: &[Input]) {
+        for input in failed {
+            if let Some(Progress { postponed: Some(postponed), .. }) = self.progress.get_mut(&input.partition)
+            {
+                postponed.next_offset = postponed.next_offset.min(input.offset);
+            }
+        }
+        for progress in self.progress.values_mut() {
+            if let Some(postponed) = progress.postponed.take() {
+                progress.rewind_offset = progress.rewind_offset.max(postponed.next_offset);
+            }
+        }
     }
 
     /// Goes back to the latest commits or seeks, so that the records since then are returned again.

@@ -79,6 +79,10 @@ impl Stream {
         &self.subscribe.member_id
     }
 
+    pub(super) fn group(&self) -> &str {
+        &self.subscribe.group
+    }
+
     pub(super) fn topics(&self) -> &[String] {
         &self.subscribe.topics
     }

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::AtomicU32},
+    sync::Arc,
     time::Duration,
 };
 
@@ -17,7 +17,11 @@ use tokio::{
 };
 
 use super::{
-    closed_batches::ClosedBatches, delivery::Outcome, in_flight::InFlight, record::ProducerRecord,
+    closed_batches::ClosedBatches,
+    delivery::{Outcome, Share},
+    in_flight::InFlight,
+    owners::Caller,
+    record::ProducerRecord,
     sequences::Sequences,
 };
 use crate::{BatchAck, error::ClientError, partitioner::Partitioner};
@@ -61,7 +65,8 @@ pub(super) struct PendingBatch {
     /// The error of the last attempt.
     pub(super) last: Option<ClientError>,
     outcome: watch::Sender<Outcome>,
-    unawaited_count: Arc<AtomicU32>,
+    /// The share of the sender of the last record. That sender's next record joins it.
+    last_share: Option<Arc<Share>>,
     /// The batch's part of the buffer; `None` until the first record is added.
     permit: Option<OwnedSemaphorePermit>,
 }
@@ -80,7 +85,7 @@ impl PendingBatch {
             failed_at: None,
             last: None,
             outcome: watch::Sender::new(None),
-            unawaited_count: Arc::default(),
+            last_share: None,
             permit,
         }
     }
@@ -129,8 +134,8 @@ impl PendingBatch {
 /// The result of adding a record.
 pub(super) struct Pushed {
     pub(super) outcome: watch::Receiver<Outcome>,
-    /// How many deliveries of the batch the application has not awaited.
-    pub(super) unawaited_count: Arc<AtomicU32>,
+    pub(super) share: Arc<Share>,
+    pub(super) is_new_share: bool,
     /// The record's index in its batch.
     pub(super) index: u32,
     /// The sender must be woken, because a batch was opened or closed.
@@ -185,6 +190,7 @@ impl Accumulator {
         record: &ProducerRecord,
         now_ms: i64,
         permit: OwnedSemaphorePermit,
+        caller: Option<Caller>,
     ) -> Pushed {
         assert!(!self.closing, "no record is added after the producer was dropped");
         let headers = record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
@@ -218,7 +224,9 @@ impl Accumulator {
             none => *none = Some(permit),
         }
         let (outcome, index) = (open.outcome.subscribe(), open.record_count() - 1);
-        let unawaited_count = Arc::clone(&open.unawaited_count);
+        open.last_share.take_if(|share| !share.try_join(caller));
+        let is_new_share = open.last_share.is_none();
+        let share = Arc::clone(open.last_share.get_or_insert_with(|| Arc::new(Share::new(caller))));
         open.filled_at = Instant::now();
         open.is_keyless =
             (open.is_keyless || index == 0) && record.partition.is_none() && record.key.is_none();
@@ -227,7 +235,7 @@ impl Accumulator {
             self.close_batch(partition);
             wakes_sender = true;
         }
-        Pushed { outcome, unawaited_count, index, wakes_sender }
+        Pushed { outcome, share, is_new_share, index, wakes_sender }
     }
 
     /// Adds a batch that the caller has filled. It is sent after the records that its partition already has.

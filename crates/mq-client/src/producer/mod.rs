@@ -13,7 +13,7 @@
 //!   unless the error says [`ClientError::outcome_unknown`]. The producer goes on with the later records.
 //!
 //! `accumulator` holds the batches that wait to be sent, `in_flight` those without a response, `sequences` makes their
-//! retries safe, and `sender` is the task that sends them.
+//! retries safe, and `sender` is the task that sends them. `owners` decides who is told of a failure that nobody awaits.
 
 mod accumulator;
 mod closed_batches;
@@ -21,6 +21,7 @@ mod delivery;
 mod in_flight;
 mod ledger;
 mod outages;
+mod owners;
 mod record;
 mod request;
 mod sender;
@@ -37,14 +38,20 @@ use mq_proto::v1::{Acks, Compression, ErrorReason, InitProducerRequest, ProduceR
 use mq_types::batch::{Batch, BatchBuilder};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-pub(crate) use self::ledger::{EarlierSends, Ledger};
 use self::{
     accumulator::{Accumulator, Pushed, Records},
+    delivery::Share,
+    ledger::Entry,
+    owners::{Caller, add_to_consumers, in_handler, lock},
     sequences::Sequences,
 };
 pub use self::{
     delivery::{Ack, BatchAck, BatchDelivery, Delivery},
     record::ProducerRecord,
+};
+pub(crate) use self::{
+    ledger::{Input, Ledger},
+    owners::{ReaderSends, with_own_sends},
 };
 use crate::{
     client::Client,
@@ -112,6 +119,8 @@ pub struct Producer {
     name: String,
     topic: TopicWatch,
     endpoint: Arc<str>,
+    /// The sends that were made outside handlers.
+    ledger: Mutex<Ledger>,
 }
 
 /// The state that the producer shares with its sending task.
@@ -178,6 +187,7 @@ impl Client {
             name: described.name.clone(),
             topic: topic.clone(),
             endpoint: Arc::from(self.endpoint()),
+            ledger: Mutex::default(),
         };
         tokio::spawn(sender::Sender::new(self.clone(), described, options, shared, topic, sequences).run());
         Ok(producer)
@@ -209,7 +219,25 @@ impl Producer {
     }
 
     /// Hands over one record. Waits only while the buffer is full. Await the [`Delivery`] for the outcome.
-    pub async fn send(&self, record: ProducerRecord) -> Delivery {
+    ///
+    /// A failure that is not awaited is reported by [`Producer::flush`]. In a handler, it otherwise fails that handler's job or
+    /// commit.
+    pub async fn send(&self, mut record: ProducerRecord) -> Delivery {
+        let hook = self.client.options().send_hook.as_ref();
+        let callback = hook.and_then(|hook| hook.apply(&self.name, &mut record));
+        let delivery = self.hand_over_record(&record).await;
+
+        if let Some(callback) = callback {
+            let mut batch = delivery.watch();
+            tokio::spawn(async move {
+                let outcome = batch.wait_for_outcome().await;
+                callback(outcome.as_ref().map(drop));
+            });
+        }
+        delivery
+    }
+
+    async fn hand_over_record(&self, record: &ProducerRecord) -> Delivery {
         // The broker would refuse the whole batch, with the records of other callers.
         if let Err(message) = record.check_queue_headers() {
             let failure = Failure { reason: ErrorReason::InvalidRequest, message, ..Failure::default() };
@@ -222,15 +250,14 @@ impl Producer {
             return Delivery::new(self.refuse(error), 0);
         }
         let permit = self.shared.acquire_buffer(record.size_bytes()).await;
-        let Pushed { outcome, unawaited_count, index, wakes_sender } =
-            self.shared.accumulator().push(&record, now_ms(), permit);
+        let caller = Caller::outside_handlers();
+        let Pushed { outcome, share, is_new_share, index, wakes_sender } =
+            self.shared.accumulator().push(record, now_ms(), permit, caller);
         if wakes_sender {
             self.shared.wake.notify_one();
         }
-        let batch = BatchDelivery::new(outcome, unawaited_count, Arc::clone(&self.endpoint));
-        if index == 0 {
-            self.client.ledger.add(&batch, &self.shared);
-        }
+        let batch = BatchDelivery::new(outcome, share, Arc::clone(&self.endpoint));
+        self.tell_owners(&batch, caller, is_new_share);
         Delivery::new(batch, index)
     }
 
@@ -278,30 +305,83 @@ impl Producer {
         let permit = self.shared.acquire_buffer(size_bytes).await;
         let outcome = self.shared.accumulator().push_batch(partition, records, permit);
         self.shared.wake.notify_one();
-        let batch = BatchDelivery::new(outcome, Arc::default(), Arc::clone(&self.endpoint));
-        self.client.ledger.add(&batch, &self.shared);
+        let caller = Caller::outside_handlers();
+        let batch = BatchDelivery::new(outcome, Arc::new(Share::new(caller)), Arc::clone(&self.endpoint));
+        self.tell_owners(&batch, caller, true);
         batch
     }
 
     fn refuse(&self, error: ClientError) -> BatchDelivery {
-        let batch = BatchDelivery::failed(error, Arc::clone(&self.endpoint));
-        self.client.ledger.add(&batch, &self.shared);
+        let caller = Caller::outside_handlers();
+        let batch = BatchDelivery::failed(error, Arc::new(Share::new(caller)), Arc::clone(&self.endpoint));
+        self.tell_owners(&batch, caller, true);
         batch
     }
 
-    /// Sends all waiting batches without lingering. Returns when every record that was handed over before has its
-    /// outcome, which only its [`Delivery`] reports.
-    pub async fn flush(&self) {
+    fn tell_owners(&self, batch: &BatchDelivery, caller: Option<Caller>, is_new_share: bool) {
+        let entry = || Entry {
+            batch: batch.watch(),
+            producer: Arc::downgrade(&self.shared),
+            input: None,
+            is_reported: false,
+        };
+        if is_new_share {
+            self.with_own_ledger(|ledger| {
+                ledger.add(entry());
+                if let Some(caller) = caller {
+                    ledger.note_sender(caller);
+                }
+            });
+        }
+        // A consumer may have begun to follow the caller since the first record of the share.
+        add_to_consumers(caller.unwrap_or_else(Caller::current), entry);
+    }
+
+    /// Calls `action` with the ledger of the running handler, or else with that of the producer.
+    fn with_own_ledger<T>(&self, action: impl Fn(&mut Ledger) -> T) -> T {
+        in_handler(&action).unwrap_or_else(|| action(&mut lock(&self.ledger)))
+    }
+
+    /// Sends all waiting batches without lingering, and returns when every record that was handed over before has its
+    /// outcome. In a handler, it waits for the sends of that handler instead, with whichever producer they were made.
+    ///
+    /// # Errors
+    /// A record of the calling task or handler has failed, and its [`Delivery`] was not awaited. A task that has sent
+    /// nothing since its last flush is told of the failures of other tasks instead, unless somebody has been told of them.
+    pub async fn flush(&self) -> Result<(), ClientError> {
+        let caller = Caller::outside_handlers();
+        let is_bystander = caller.is_some_and(|caller| !lock(&self.ledger).take_sender(caller));
+        // With a copy, two futures of one task that flush at the same time are both told.
+        let mut own = self.with_own_ledger(|ledger| ledger.of(caller));
+        if caller.is_some() {
+            self.wait_for_all().await;
+        } else {
+            own.end_linger();
+            own.settled().await;
+        }
+
+        let taken = self.with_own_ledger(|ledger| ledger.take_failure_of(caller));
+        match taken.or_else(|| own.failure()) {
+            None if is_bystander => lock(&self.ledger).report_all().map_or(Ok(()), Err),
+            failure => failure.map_or(Ok(()), Err),
+        }
+    }
+
+    /// Waits until all records have their outcomes, and drops the producer.
+    ///
+    /// # Errors
+    /// A record that was sent outside handlers has failed, and was neither awaited nor reported by [`Producer::flush`].
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.wait_for_all().await;
+        lock(&self.ledger).report_all().map_or(Ok(()), Err)
+    }
+
+    async fn wait_for_all(&self) {
         let flushing = Flushing::begin(&self.shared);
         // The whole buffer is free only when all batches have their outcome. The semaphore is fair, so later sends
         // cannot delay this for ever.
         drop(self.shared.acquire_buffer(usize::MAX).await);
         drop(flushing);
-    }
-
-    /// Flushes, and drops the producer.
-    pub async fn close(self) {
-        self.flush().await;
     }
 
     /// The topic's limit, if a record or batch of `size_bytes` exceeds it. Such a record is refused here: a request

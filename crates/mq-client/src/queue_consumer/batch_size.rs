@@ -3,6 +3,8 @@
 //! The broker prefetches by the rate of acks. That would never give more than one record to an application that collects
 //! records before it acknowledges any, or that needs seconds for a batch of any size. So batches grow for as long as
 //! larger ones take little more time. A batch lasts from when the application takes it until it asks for the next one.
+//!
+//! A worker needs no estimate, because it says how many of its handlers are free.
 
 use std::time::Duration;
 
@@ -20,11 +22,16 @@ pub(super) struct BatchSize {
     /// What a batch takes however small it is.
     overhead: Duration,
     count: usize,
+    /// How many records a worker can begin; `None`: the application is no worker.
+    pub(super) room: Option<usize>,
 }
 
 impl BatchSize {
     pub(super) fn took(&mut self, count: usize, now: Instant) {
-        self.current = Some((now, count));
+        match &mut self.room {
+            Some(room) => *room -= count,
+            None => self.current = Some((now, count)),
+        }
     }
 
     pub(super) fn asks(&mut self, now: Instant) {
@@ -37,10 +44,10 @@ impl BatchSize {
     }
 
     pub(super) fn is_asking(&self) -> bool {
-        self.current.is_none()
+        self.current.is_none() && self.count() > 0
     }
 
     pub(super) fn count(&self) -> usize {
-        self.count.max(1)
+        self.room.unwrap_or(self.count.max(1))
     }
 }

@@ -7,8 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use mq_proto::v1::{
-    Ack, AckAction, AckResult, Delivery, LockedRecords, StreamingPullStop, TopicPartition, WorkLimit,
-    work_request::Action, work_response::Event,
+    Ack, AckAction, AckFailure, AckResult, Delivery, ErrorReason, LockedRecords, StreamingPullStop,
+    TopicPartition, WorkLimit, work_request::Action, work_response::Event,
 };
 use prost::Message;
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use super::{
     QueueEvent, QueueOptions, ack,
     acks::{Acks, Author},
     batch_size::BatchSize,
+    signal::{JobSignal, SignalCause},
     taken::{Lock, TakenRecords},
 };
 
@@ -89,13 +90,18 @@ impl State {
     /// The application asks for its next event. Results go before records, which may never run out.
     pub(super) fn next_event(&mut self, now: Instant) -> Option<QueueEvent> {
         self.batch_size.asks(now);
-        self.call.is_paused = self.call.is_paused && self.acks.is_returning();
+        if self.batch_size.is_asking() {
+            self.call.is_paused = self.call.is_paused && self.acks.is_returning();
+        }
         let result = self.acks.take_result().map(QueueEvent::Acknowledged);
         result.or_else(|| self.take(now).map(QueueEvent::Records))
     }
 
     fn take(&mut self, now: Instant) -> Option<LockedRecords> {
-        let first = self.call.prefetched.front_mut().filter(|_| !self.acks.is_full())?;
+        if self.acks.is_full() || !self.batch_size.is_asking() {
+            return None;
+        }
+        let first = self.call.prefetched.front_mut()?;
         let mut count = first.deliveries.len().min(self.batch_size.count());
         if let Some(bytes_max) = self.options.batch_bytes_max {
             let mut size_bytes = 0;
@@ -106,8 +112,9 @@ impl State {
             count = fitting.count().max(1);
         }
         let mut deliveries = Vec::from_iter(first.deliveries.drain(..count));
+        let hold = if self.options.hold_max.is_zero() { first.lock.duration } else { self.options.hold_max };
         for delivery in &mut deliveries {
-            delivery.lock_token = self.taken.add(&delivery.lock_token, first.lock, now);
+            delivery.lock_token = self.taken.add(&delivery.lock_token, first.lock, hold, now);
         }
         let topic_partition = first.topic_partition.clone();
         let lock_ms = milliseconds(first.lock.duration);
@@ -131,6 +138,36 @@ impl State {
             }
         }
         self.acks.add(Author::Application, ack)
+    }
+
+    pub(super) fn set_room(&mut self, room: usize) {
+        self.batch_size.room = Some(room);
+    }
+
+    pub(super) fn set_hold_time(&mut self, token: &Bytes, duration: Duration, now: Instant) -> i64 {
+        self.taken.stop_renewing(token);
+        let renewal =
+            Ack { delay_ms: Some(milliseconds(duration)), ..ack(AckAction::Renew, [token.clone()]) };
+        self.acknowledge(renewal, now)
+    }
+
+    pub(super) fn signal(&mut self, token: &Bytes) -> JobSignal {
+        self.taken.signal(token).unwrap_or_else(|| {
+            let signal = JobSignal::default();
+            signal.raise(SignalCause::Lost);
+            signal
+        })
+    }
+
+    /// Answers taken records whose locks have ended. They take up room at the broker until then.
+    pub(super) fn forget(&mut self, mut ack: Ack) {
+        ack.lock_tokens.retain(|token| self.taken.remove(token));
+        self.acks.add(Author::Consumer, ack);
+    }
+
+    /// The locks of all taken records have ended with their call.
+    pub(super) fn lose_all(&mut self) {
+        self.taken.lose_all();
     }
 
     pub(super) fn stop(&mut self) {
@@ -174,6 +211,7 @@ impl State {
                 self.acks.answer(result);
                 self.call.is_resending = self.call.is_resending && self.acks.is_pending();
             }
+            Event::Lost(lost) => self.lose(&lost.lock_tokens, lost.cause().into()),
             Event::Reclaim(_) if !self.batch_size.is_asking() => self.pause(),
             _ => {}
         }
@@ -194,15 +232,23 @@ impl State {
         }
     }
 
-    /// Forgets the records whose renewals have failed. They take up room at the broker until they are answered.
+    /// Forgets the records whose renewals have failed.
     fn forget_lost(&mut self, result: &AckResult) {
-        let lost: HashSet<_> = result.failures.iter().flat_map(|failure| &failure.lock_tokens).collect();
-        if lost.is_empty() {
-            return;
+        // An invalid ack leaves its lock as it was.
+        let is_invalid = |failure: &AckFailure| {
+            failure.error.as_ref().is_some_and(|it| it.reason() == ErrorReason::InvalidRequest)
+        };
+        for failure in result.failures.iter().filter(|failure| !is_invalid(failure)) {
+            self.lose(&failure.lock_tokens, SignalCause::Lost);
+            self.forget(ack(AckAction::Return, failure.lock_tokens.iter().cloned()));
         }
-        let taken = lost.iter().copied().filter(|token| self.taken.remove(token));
-        self.acks.add(Author::Consumer, ack(AckAction::Return, taken.cloned()));
+    }
 
+    /// Signals the taken records among these, and keeps the prefetched ones from the application.
+    fn lose(&mut self, tokens: &[Bytes], cause: SignalCause) {
+        tokens.iter().for_each(|token| self.taken.lose(token, cause));
+
+        let lost: HashSet<_> = tokens.iter().collect();
         if self.call.prefetched.iter().flat_map(|it| &it.deliveries).any(|it| lost.contains(&it.lock_token)) {
             self.pause();
         }
@@ -262,7 +308,7 @@ impl State {
         let mut due = BTreeMap::<Duration, Vec<Bytes>>::new();
         // A clone of the application's token would look like the application holding it.
         let mut renew = |token: &[u8], lock| due.entry(lock).or_default().push(Bytes::copy_from_slice(token));
-        self.taken.adjust_locks(self.options.hold_max, self.dropped_max(), now, &mut renew);
+        self.taken.adjust_locks(self.dropped_max(), now, &mut renew);
         for Prefetched { deliveries, lock, .. } in &mut self.call.prefetched {
             if lock.is_due(now) {
                 lock.expires_at = now + lock.duration;
@@ -286,7 +332,9 @@ impl State {
         }
         let awaited_count = if self.batch_size.is_asking() { self.batch_size.count() } else { 0 };
         let count = self.taken.count().saturating_add(awaited_count).min(self.options.records_max as usize);
-        i32::try_from(count.max(1)).unwrap_or(i32::MAX)
+        // A worker whose handlers all hang asks for nothing. Other applications may ask again at any moment.
+        let count_min = usize::from(self.batch_size.room.is_none());
+        i32::try_from(count.max(count_min)).unwrap_or(i32::MAX)
     }
 
     /// Hands `send` what the present call has not got yet, until it returns false. The stop and the limit go first,
@@ -306,7 +354,7 @@ impl State {
     }
 }
 
-pub(super) fn duration(ms: i32) -> Duration {
+pub(crate) fn duration(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 

@@ -1,6 +1,6 @@
 //! A queue consumer's stream, which is opened again when it breaks, on another broker if need be.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use bytes::Bytes;
 use mq_proto::v1::{
@@ -14,6 +14,7 @@ use super::{
     state::{duration, milliseconds},
 };
 use crate::{
+    brokers::PROBE_DELAY,
     call::{Call, drain},
     client::Client,
     connection::Connection,
@@ -26,6 +27,11 @@ use crate::{
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a shorter timeout, a busy machine would interrupt healthy streams.
 const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// Silence is counted in ticks of `PROBE_DELAY`, so that a stall of the consumer's own process counts as only one.
+const TICKS_PER_SECOND: u32 = (1_000 / PROBE_DELAY.as_millis()) as u32;
+/// For how long a busy consumer waits for the answer to a heartbeat, or for a call to open. The other brokers notice a hung
+/// one too, and end the session unless it is resumed within 10 s.
+const SILENT_TICKS_MAX: u32 = 3 * TICKS_PER_SECOND;
 
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -39,6 +45,8 @@ pub(super) struct Stream {
     retry_at: Instant,
     heartbeat_at: Instant,
     heartbeat_timeout: Duration,
+    /// For how long the consumer has been busy without a response.
+    silent_ticks: u32,
 }
 
 impl Stream {
@@ -72,7 +80,12 @@ impl Stream {
             retry_at: Instant::now(),
             heartbeat_at: Instant::now(),
             heartbeat_timeout: HEARTBEAT_INTERVAL_MAX * 4,
+            silent_ticks: 0,
         }
+    }
+
+    pub(super) fn locks(&self) -> Locks {
+        self.locks
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -105,15 +118,19 @@ impl Stream {
     }
 
     /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
-    pub(super) async fn receive(&mut self) -> Result<Option<Event>, ClientError> {
-        let Some(call) = &mut self.call else { return self.connect().await };
+    ///
+    /// A consumer is busy while it has locks to keep or acks without a result.
+    pub(super) async fn receive(&mut self, is_busy: bool) -> Result<Option<Event>, ClientError> {
+        let Some(call) = &mut self.call else { return self.connect(is_busy).await };
         let broker = call.broker.clone();
-        let received = call.receive(&self.client.brokers).await.map(|response| response?.event);
-        let event = match received {
-            Ok(Some(event)) => event,
-            Ok(None) => return Ok(None),
+        let response = match call.receive(&self.client.brokers).await {
+            Ok(None) if is_busy => return self.note_silence(&broker),
+            Ok(response) => response,
             Err(error) => return self.failed(&broker, error),
         };
+        self.silent_ticks = 0;
+
+        let Some(event) = response.and_then(|response| response.event) else { return Ok(None) };
         if let Some(error) = passing_failure(&event) {
             return self.failed(&broker, error);
         }
@@ -128,6 +145,18 @@ impl Stream {
         Ok(Some(event))
     }
 
+    /// Asks for a sign of life after each silent second, and gives up the call if none comes.
+    fn note_silence(&mut self, broker: &Connection) -> Result<Option<Event>, ClientError> {
+        self.silent_ticks += 1;
+        if self.silent_ticks >= TICKS_PER_SECOND + SILENT_TICKS_MAX {
+            return self.failed(broker, silence_error(broker));
+        }
+        if self.silent_ticks.is_multiple_of(TICKS_PER_SECOND) {
+            self.send(Action::Heartbeat(WorkHeartbeat::default()));
+        }
+        Ok(None)
+    }
+
     /// Closes the session, and waits until the broker has released its records, or falls silent.
     pub(super) async fn end(self) {
         let Some(Call { broker, actions, mut responses, .. }) = self.call else { return };
@@ -137,12 +166,13 @@ impl Stream {
         let _ = timeout(self.client.options().request_timeout, ended).await;
     }
 
-    async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
+    async fn connect(&mut self, is_busy: bool) -> Result<Option<Event>, ClientError> {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
         let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
-        let opened = Call::open(&self.client.brokers, &broker, work).await;
+        let opening = Call::open(&self.client.brokers, &broker, work);
+        let opened = if is_busy { unless_slow(&broker, opening).await } else { opening.await };
         match opened {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
@@ -153,6 +183,7 @@ impl Stream {
     /// Gives up the call. Returns the error only if another attempt is of no use.
     fn failed(&mut self, broker: &Connection, error: ClientError) -> Result<Option<Event>, ClientError> {
         self.call = None;
+        self.silent_ticks = 0;
         self.client.brokers.note_failure(broker, &error);
         // A broker that stops asks for a long pause, which another broker does not need.
         let pause = if error.is_about_leader() { RETRY_PAUSE } else { error.retry_after().max(RETRY_PAUSE) };
@@ -167,6 +198,24 @@ impl Stream {
         self.starting_since = None;
         Err(error)
     }
+}
+
+/// Gives up even if no other broker is known, because a load balancer may lead the next connection to one.
+async fn unless_slow<T>(
+    broker: &Connection,
+    opening: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
+    let mut opening = pin!(opening);
+    for _ in 0..SILENT_TICKS_MAX {
+        if let Ok(opened) = timeout(PROBE_DELAY, &mut opening).await {
+            return opened;
+        }
+    }
+    Err(silence_error(broker))
+}
+
+fn silence_error(broker: &Connection) -> ClientError {
+    ClientError::TimedOut { endpoint: broker.endpoint().to_owned(), waited: PROBE_DELAY * SILENT_TICKS_MAX }
 }
 
 fn request(action: Action) -> WorkRequest {

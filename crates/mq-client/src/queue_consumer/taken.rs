@@ -14,6 +14,8 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::signal::{JobSignal, SignalCause};
+
 /// For how long after its expected end a lock may still exist at the broker.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(500);
 
@@ -35,8 +37,20 @@ impl Lock {
 struct Record {
     lock: Lock,
     taken_at: Instant,
+    /// For how long after `taken_at` the consumer keeps the lock by itself.
+    hold: Duration,
     /// When the application's own latest renewal ends.
     renewed_until: Instant,
+    /// Is created when it is first needed.
+    signal: Option<JobSignal>,
+}
+
+impl Record {
+    fn lose(&mut self, cause: SignalCause) {
+        // A renewal could lock the record again.
+        self.hold = Duration::ZERO;
+        self.signal.get_or_insert_default().raise(cause);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -52,9 +66,10 @@ impl TakenRecords {
     }
 
     /// Notes a record, and returns the token for the application.
-    pub(super) fn add(&mut self, token: &[u8], lock: Lock, now: Instant) -> Bytes {
+    pub(super) fn add(&mut self, token: &[u8], lock: Lock, hold: Duration, now: Instant) -> Bytes {
         let token = Bytes::copy_from_slice(token);
-        self.recent.push_back((token.clone(), Record { lock, taken_at: now, renewed_until: now }));
+        let record = Record { lock, taken_at: now, hold, renewed_until: now, signal: None };
+        self.recent.push_back((token.clone(), record));
         token
     }
 
@@ -71,31 +86,57 @@ impl TakenRecords {
         self.recent.iter().map(|(token, _)| token).chain(self.older.keys())
     }
 
+    fn get(&mut self, token: &Bytes) -> Option<&mut Record> {
+        self.older.extend(self.recent.drain(..));
+        self.older.get_mut(token)
+    }
+
+    pub(super) fn signal(&mut self, token: &Bytes) -> Option<JobSignal> {
+        Some(self.get(token)?.signal.get_or_insert_default().clone())
+    }
+
+    /// Tells the application that a lock has ended. The record stays until it is answered.
+    pub(super) fn lose(&mut self, token: &Bytes, cause: SignalCause) {
+        if let Some(record) = self.get(token) {
+            record.lose(cause);
+        }
+    }
+
+    pub(super) fn lose_all(&mut self) {
+        self.older.extend(self.recent.drain(..));
+        self.older.values_mut().for_each(|record| record.lose(SignalCause::Lost));
+    }
+
+    /// Leaves all further renewals of a lock to the application.
+    pub(super) fn stop_renewing(&mut self, token: &Bytes) {
+        if let Some(record) = self.get(token) {
+            record.hold = Duration::ZERO;
+        }
+    }
+
     /// The application renews a lock itself.
     pub(super) fn extend(&mut self, token: &Bytes, duration: Option<Duration>, now: Instant) {
-        self.older.extend(self.recent.drain(..));
-        if let Some(Record { lock, renewed_until, .. }) = self.older.get_mut(token) {
+        if let Some(Record { lock, renewed_until, .. }) = self.get(token) {
             lock.expires_at = now + duration.unwrap_or(lock.duration);
             *renewed_until = lock.expires_at;
         }
     }
 
-    /// Calls `renew` for the locks that would end before `hold_max`, or more than `dropped_max` after their tokens were
+    /// Calls `renew` for the locks that would end before their hold time, or more than `dropped_max` after their tokens were
     /// dropped.
     pub(super) fn adjust_locks(
         &mut self,
-        hold_max: Duration,
         dropped_max: Duration,
         now: Instant,
         mut renew: impl FnMut(&[u8], Duration),
     ) {
         self.older.extend(self.recent.drain(..));
-        for (token, Record { lock, taken_at, renewed_until }) in &mut self.older {
+        for (token, Record { lock, taken_at, hold, renewed_until, .. }) in &mut self.older {
             let remaining = lock.expires_at.duration_since(now);
             let wanted = if token.is_unique() {
                 remaining.min(dropped_max.max(renewed_until.duration_since(now)))
             } else if lock.is_due(now) {
-                remaining.max(hold_max.saturating_sub(now.duration_since(*taken_at)).min(lock.duration))
+                remaining.max(hold.saturating_sub(now.duration_since(*taken_at)).min(lock.duration))
             } else {
                 remaining
             };
@@ -109,6 +150,10 @@ impl TakenRecords {
     /// Removes the records whose locks have ended, and returns their tokens.
     pub(super) fn remove_expired(&mut self, now: Instant) -> Vec<Bytes> {
         let expired = self.older.extract_if(|_, record| record.lock.expires_at + EXPIRY_MARGIN <= now);
-        expired.map(|(token, _)| token).collect()
+        let tell = |(token, mut record): (Bytes, Record)| {
+            record.lose(SignalCause::TimedOut);
+            token
+        };
+        expired.map(tell).collect()
     }
 }

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{state::State, stream::Stream};
+use super::{Locks, state::State, stream::Stream};
 use crate::error::ClientError;
 
 /// Serves all queue consumers of the process.
@@ -109,7 +109,7 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
     let mut must_resume = false;
     loop {
         let is_open = stream.is_open();
-        let (tick_at, may_receive) = {
+        let (tick_at, may_receive, is_busy) = {
             let mut inner = shared.lock();
             let now = Instant::now();
             if now >= ticked_at + inner.state.tick_interval() {
@@ -121,17 +121,21 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
             if inner.must_end {
                 break;
             }
-            (ticked_at + inner.state.tick_interval(), is_open || inner.is_awaited || must_resume)
+            let may_receive = is_open || inner.is_awaited || must_resume;
+            (ticked_at + inner.state.tick_interval(), may_receive, inner.state.has_unfinished_work())
         };
         // An attempt to connect is not interrupted, or a busy application could keep it from ever succeeding.
         let received = tokio::select! {
-            received = stream.receive(), if may_receive => received,
+            received = stream.receive(is_busy), if may_receive => received,
             () = shared.wake_task.notified(), if is_open || !may_receive => continue,
             () = sleep_until(tick_at), if is_open => continue,
         };
         let mut inner = shared.lock();
         if !stream.is_open() {
             inner.state.call_ended();
+            if stream.locks() == Locks::InMemory {
+                inner.state.lose_all();
+            }
             inner.is_awaited = false;
             must_resume = received.is_ok() && inner.state.has_unfinished_work();
         } else if !is_open {

@@ -184,7 +184,7 @@ async fn a_postponed_commit_leaves_out_the_records_that_were_processed_meanwhile
     sleep(COMMIT_DUE).await;
     assert_eq!(next_offset(&mut consumer).await, 1);
     fail_unobserved(&out).await;
-    out.flush().await;
+    out.flush().await.unwrap_err();
 
     assert_eq!(within(consumer.next()).await.unwrap_err().name(), "CORRUPT_BATCH");
     assert_eq!(next_offset(&mut consumer).await, 1);

@@ -11,6 +11,7 @@ mod calls_and_reading;
 mod consuming;
 mod consuming_and_sending;
 mod failover;
+mod handlers;
 mod order;
 mod partitioner;
 mod processing;

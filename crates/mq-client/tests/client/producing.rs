@@ -62,7 +62,7 @@ fn records_sent_together_share_a_batch_and_get_offsets_in_order() {
         for value in ["a", "b", "c"] {
             deliveries.push(producer.send(ProducerRecord::value(value)).await);
         }
-        producer.flush().await;
+        producer.flush().await.expect("no failure is left");
         for (delivery, offset) in deliveries.into_iter().zip(100..) {
             let ack = delivery.await.expect("it was appended");
             assert_eq!(ack, Ack { partition: 0, offset, durability: Durability::MajorityFsync });
@@ -155,7 +155,7 @@ fn without_idempotence_batches_on_a_broken_stream_have_an_unknown_outcome_and_ar
         let error = producer.send(ProducerRecord::value("bad")).await.await.expect_err("the stream breaks");
         assert!(error.outcome_unknown() && !error.retriable(), "{error}");
         producer.send(ProducerRecord::value("good")).await.await.expect("a new stream is opened");
-        producer.close().await;
+        producer.close().await.expect("no failure is left");
         assert_eq!(*values.lock().unwrap(), ["good", "bad", "good"]);
     });
 }
@@ -169,7 +169,7 @@ fn the_offset_of_a_record_without_an_ack_is_unknown() {
             producer.send(ProducerRecord::value("a")).await,
             producer.send(ProducerRecord::value("b")).await,
         );
-        producer.flush().await;
+        producer.flush().await.expect("no failure is left");
         assert_eq!(first.await.expect("it was accepted").offset, -1);
         assert_eq!(second.await.expect("it was accepted").offset, -1);
     });
@@ -190,7 +190,7 @@ fn full_batches_are_sent_without_lingering_and_in_order() {
         for number in 0..500_i64 {
             deliveries.push(producer.send(ProducerRecord::value(number.to_string())).await);
         }
-        producer.close().await;
+        producer.close().await.expect("no failure is left");
         for (delivery, offset) in deliveries.into_iter().zip(0..) {
             assert_eq!(delivery.await.expect("it was appended").offset, offset);
         }
@@ -214,7 +214,7 @@ fn a_record_over_the_topics_limit_is_not_sent_and_batches_are_within_the_limit()
         for size_bytes in [600, 1_001, 600] {
             deliveries.push(producer.send(ProducerRecord::value(vec![b'x'; size_bytes])).await);
         }
-        producer.flush().await;
+        assert_eq!(producer.flush().await.expect_err("one is refused").name(), "RECORD_TOO_LARGE");
         let mut outcomes = Vec::new();
         for delivery in deliveries {
             outcomes.push(delivery.await);
@@ -260,7 +260,7 @@ fn records_are_sent_unchanged_with_the_id_of_the_topic() {
         }
         let request = tokio::select! {
             request = async { calls.recv().await.expect("a stream").next().await } => request,
-            () = producer.flush() => panic!("nothing was answered"),
+            _ = producer.flush() => panic!("nothing was answered"),
         };
         let request = request.request.expect("every message has a request");
         assert_eq!((request.topic.as_str(), &request.topic_id[..]), ("t", &[7; 16][..]));
@@ -300,7 +300,7 @@ fn batches_of_the_caller_are_stored_in_order_with_single_records() {
         }
         let batch = producer.send_batch(0, batch).await;
         let last = producer.send(ProducerRecord::value("4")).await;
-        producer.flush().await;
+        producer.flush().await.expect("no failure is left");
         let ack = batch.await.expect("it was appended");
         assert_eq!((ack.base_offset, ack.record_count, ack.partition), (1, 2, 0));
         assert_eq!(first.await.expect("it was appended").offset, 0);
@@ -340,14 +340,14 @@ fn records_linger_again_after_a_flush() {
     run(async {
         let producer =
             appending().connect().await.producer("t", patient()).await.expect("the topic is there");
-        producer.flush().await;
+        producer.flush().await.expect("no failure is left");
         drop(producer.send(ProducerRecord::value("a")).await);
         // The batch of another partition shows that the producer had time to send a.
         let mut other = BatchBuilder::new();
         other.push(&NewRecord::default()).expect("it is small");
         producer.send_batch(1, other).await.await.expect("it was appended");
         let b = producer.send(ProducerRecord::value("b")).await;
-        producer.flush().await;
+        producer.flush().await.expect("no failure is left");
         assert_eq!(b.await.expect("it was appended").offset, 1, "it shares a batch with a");
     });
 }
@@ -358,7 +358,7 @@ fn every_record_has_its_outcome_when_close_returns() {
         let producer =
             appending().connect().await.producer("t", patient()).await.expect("the topic is there");
         let delivery = producer.send(ProducerRecord::value("a")).await;
-        producer.close().await;
+        producer.close().await.expect("no failure is left");
         delivery.into_future().now_or_never().expect("it has its outcome").expect("it was appended");
     });
 }
@@ -374,7 +374,7 @@ fn send_waits_while_the_buffer_is_full() {
             for round in 0..2 {
                 let taken = (0..5).filter_map(|_| producer.send(with_headers()).now_or_never()).count();
                 assert_eq!(taken, expected, "round {round} with {buffer_bytes_max} bytes");
-                producer.flush().await;
+                producer.flush().await.expect("no failure is left");
             }
         }
     });

@@ -93,7 +93,8 @@ async fn deliver(
     };
     // Whatever stopped the sending, the records already sent are still awaited. Only ctrl-C limits that wait.
     let all_acks = async {
-        producer.close().await;
+        // The task that counts acks reports each failure.
+        let _ = producer.close().await;
         answered.await.context("the task that counts acks failed")
     };
     if matches!(ended, Ok(StopReason::Interrupted)) {

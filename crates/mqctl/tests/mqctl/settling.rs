@@ -181,3 +181,16 @@ async fn the_first_signal_lets_the_command_finish_and_the_second_ends_it() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_is_ended_when_its_record_is_cancelled_and_has_not_failed() {
+    let (mqctl, _broker) = broker_after(&["topic create t", "produce t hang next"]).await;
+    let command = "read job; echo $job; [ $job = next ] || sleep 3600";
+    let mut running = start_exec(&mqctl, "--queue q -n 1", command);
+    assert_eq!(running.printed_until("\n").await, "hang\n");
+
+    mqctl.ok("queue cancel t q --offset 0").await;
+    running.said_until("the job was cancelled").await;
+    let ran = running.finish().await;
+    assert_eq!((ran.status.code(), text(&ran.stdout)), (Some(0), "next\n"));
+}

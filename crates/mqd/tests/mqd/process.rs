@@ -129,7 +129,7 @@ async fn acknowledged_records_survive_kill_9() {
     for number in 0..RECORDS {
         let delivery = producer.send(ProducerRecord::value(format!("record {number}"))).await;
         if number + 1 == RECORDS {
-            producer.flush().await;
+            producer.flush().await.unwrap();
             assert_eq!(delivery.await.unwrap().offset, RECORDS as i64 - 1);
         }
     }

@@ -1,11 +1,13 @@
 //! The driver of the Rust library. README.md says what each command does.
 
-use mq_client::v1::{self, AckAction, offset_spec::Spec};
+mod obey;
+mod traces;
+
+use mq_client::v1::{self, offset_spec::Spec};
 use mq_client::{
-    Client, ClientError, ConsumerOptions, Credentials, KeyedOptions, Options, Producer, ProducerOptions,
-    ProducerRecord, QueueOptions, Tls, endpoints_from_env,
+    Client, ClientError, ConsumerOptions, Credentials, HandlerError, Job, KeyedOptions, Options, Producer,
+    ProducerOptions, ProducerRecord, Tls, WorkOptions, endpoints_from_env, reject, retry_after,
 };
-use std::collections::VecDeque;
 use std::env;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-const CONCURRENCY: usize = 4;
+const CONCURRENCY: u32 = 4;
 
 type Outcome = Result<(), ClientError>;
 
@@ -36,8 +38,7 @@ fn first_partition(topic: &str) -> v1::TopicPartition {
     v1::TopicPartition { topic: topic.into(), ..Default::default() }
 }
 
-async fn connect() -> Result<Client, ClientError> {
-    let mut options = Options::from_env()?;
+async fn connect_with(mut options: Options) -> Result<Client, ClientError> {
     if let Ok(path) = env::var("TOKEN_FILE") {
         options.credentials = Some(Credentials::try_token_from(move || std::fs::read_to_string(&path)));
     }
@@ -63,7 +64,11 @@ async fn producer(client: &Client, topic: &str) -> Result<Producer, ClientError>
 }
 
 async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
-    let client = &connect().await?;
+    if command == "obey" {
+        return obey::run(topic).await;
+    }
+
+    let client = &connect_with(Options::from_env()?).await?;
     match (command, words) {
         ("create", []) => create(client, topic).await?,
         ("send", []) => send(&producer(client, topic).await?).await,
@@ -175,17 +180,17 @@ impl Handler {
         Ok(Handler { pause: Duration::from_millis(words[0].parse().expect("it is a number")), output })
     }
 
-    async fn handle(&self, record: v1::Record) -> (String, Option<mq_client::Delivery>) {
+    async fn handle(&self, record: v1::Record) -> String {
         if env::var("HANG").is_ok() {
             println!("hanging");
             std::future::pending::<()>().await;
         }
         let value = String::from_utf8_lossy(record.value()).into_owned();
         sleep(if value == "slow" { Duration::from_secs(13) } else { self.pause }).await;
-        match &self.output {
-            Some(output) => (value, Some(output.send(record.into()).await)),
-            None => (value, None),
+        if let Some(output) = &self.output {
+            drop(output.send(record.into()).await);
         }
+        value
     }
 }
 
@@ -204,64 +209,28 @@ async fn consume(client: &Client, topic: &str, handler: &Handler) -> Outcome {
             batch = consumer.next() => batch?,
         };
         for record in batch.records {
-            println!("{}", handler.handle(record).await.0);
+            println!("{}", handler.handle(record).await);
         }
     }
     consumer.mark_processed();
     consumer.close().await
 }
 
-/// This library has no automatic acknowledgements, so the program awaits its sends itself.
-async fn run_job(handler: Arc<Handler>, delivery: v1::Delivery) -> v1::Ack {
-    let ack = |action: AckAction| v1::Ack {
-        lock_tokens: vec![delivery.lock_token],
-        action: action.into(),
-        ..Default::default()
-    };
-    let (value, sent) = handler.handle(delivery.record.unwrap_or_default()).await;
-    match (value.as_str(), delivery.attempt) {
-        ("fail", 1) => return ack(AckAction::Release),
-        ("later", 1) => return v1::Ack { delay_ms: Some(100), ..ack(AckAction::Release) },
-        ("reject", _) => return v1::Ack { reason: "no use".into(), ..ack(AckAction::Reject) },
+async fn run_job(handler: Arc<Handler>, job: Job) -> Result<(), HandlerError> {
+    match (handler.handle(job.record).await.as_str(), job.attempt) {
+        ("fail", 1) => return Err("a planned failure".into()),
+        ("later", 1) => return Err(retry_after(Duration::from_millis(100), "not yet")),
+        ("reject", _) => return Err(reject("no use")),
         (value, attempt) => println!("{value} {attempt}"),
     }
-    let is_stored = match sent {
-        Some(sent) => sent.await.is_ok(),
-        None => true,
-    };
-    ack(if is_stored { AckAction::Accept } else { AckAction::Release })
+    Ok(())
 }
 
 async fn work(client: &Client, topic: &str, handler: Arc<Handler>) -> Outcome {
     let mut terminate = signal(SignalKind::terminate()).expect("signals can be handled");
-    let defaults = QueueOptions::default();
-    let hold_max = milliseconds("PATIENCE_MS").unwrap_or(defaults.hold_max);
-    let options = QueueOptions { hold_max, records_max: 2 * CONCURRENCY as u32, ..defaults };
-    let mut worker = client.queue_consumer(topic, [topic], options).await?;
-
-    let mut waiting = VecDeque::new();
-    let mut running = JoinSet::new();
-    loop {
-        while running.len() < CONCURRENCY
-            && let Some(delivery) = waiting.pop_front()
-        {
-            running.spawn(run_job(Arc::clone(&handler), delivery));
-        }
-        tokio::select! {
-            biased;
-            _ = terminate.recv() => break,
-            Some(ack) = running.join_next() => {
-                worker.acknowledge(ack.expect("no job panics"));
-            }
-            locked = worker.next(), if running.len() < CONCURRENCY => waiting.extend(locked?.deliveries),
-        }
-    }
-
-    worker.stop();
-    let lock_tokens = waiting.into_iter().map(|delivery| delivery.lock_token).collect();
-    worker.acknowledge(v1::Ack { lock_tokens, action: AckAction::Return.into(), ..Default::default() });
-    for ack in running.join_all().await {
-        worker.acknowledge(ack);
-    }
-    worker.close().await
+    let options =
+        WorkOptions { concurrency: CONCURRENCY, hold: milliseconds("PATIENCE_MS"), ..Default::default() };
+    client
+        .work(topic, [topic], options, terminate.recv(), move |job| run_job(Arc::clone(&handler), job))
+        .await
 }

@@ -53,6 +53,7 @@ impl Batches {
             &ProducerRecord { partition: Some(partition), ..ProducerRecord::value("a") },
             0,
             permit,
+            None,
         );
         self.waiting.open[&partition].since
     }

@@ -52,7 +52,7 @@ fn set_leader(sender: &Sender, id: &str) {
 fn add(sender: &Sender, count: usize) -> Vec<watch::Receiver<Outcome>> {
     let add_one = |_| {
         let permit = Arc::clone(&sender.shared.buffer).try_acquire_owned().unwrap();
-        sender.shared.accumulator().push(&ProducerRecord::value("a"), 0, permit).outcome
+        sender.shared.accumulator().push(&ProducerRecord::value("a"), 0, permit, None).outcome
     };
     (0..count).map(add_one).collect()
 }

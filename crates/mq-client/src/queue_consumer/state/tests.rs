@@ -1,6 +1,6 @@
 //! What a consumer asks for, renews and gives back, in virtual time.
 
-use mq_proto::v1::{AckFailure, WorkReclaim, WorkStarted};
+use mq_proto::v1::{LossCause, WorkLost, WorkReclaim, WorkStarted};
 
 use super::*;
 
@@ -271,4 +271,37 @@ fn a_new_call_keeps_what_the_application_holds_and_returns_the_rest() {
     assert_eq!(run.sent(AckAction::Return), held, "a lost lock takes up room until it is answered");
     run.answer(&["1"]);
     assert!(!run.state.has_unfinished_work());
+}
+
+#[test]
+fn a_lost_record_is_signalled_and_not_renewed_and_one_that_was_prefetched_is_returned() {
+    let mut run = Run { lock: LOCK, ..Run::start() };
+    run.deliver(2);
+    let held = run.take();
+    let lost = WorkLost { lock_tokens: vec!["1".into(), "2".into()], cause: LossCause::Cancelled.into() };
+    run.state.receive(Event::Lost(lost), run.now);
+
+    assert_eq!(run.state.signal(&held[0]).cause(), Some(SignalCause::Cancelled));
+    assert!(run.take().is_empty());
+    assert_eq!(run.sent(AckAction::Return), ["2"]);
+    run.pass(LOCK / 2);
+    assert_eq!(run.acks, []);
+}
+
+#[test]
+fn a_worker_gets_no_more_than_its_room_and_asks_for_nothing_while_its_handlers_hang() {
+    let mut run = Run::start();
+    run.state.set_room(2);
+    run.deliver(3);
+    let held = run.take();
+    assert_eq!((held.len(), run.limit), (2, Some(2)));
+    assert!(run.take().is_empty());
+
+    run.pass(HOLD + SECOND);
+    run.answer(&[]);
+    assert!(run.take().is_empty());
+    assert_eq!(run.limit, Some(0));
+    run.state.set_room(1);
+    assert!(run.take().is_empty());
+    assert_eq!(run.limit, Some(1));
 }

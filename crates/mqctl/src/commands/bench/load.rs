@@ -227,7 +227,8 @@ impl Connection {
 
     /// Returns when every record has a response, and that is counted.
     pub(super) async fn close(mut self) -> Result<(), JoinError> {
-        self.producer.close().await;
+        // The tasks that count acks report each failure.
+        let _ = self.producer.close().await;
         while let Some(ended) = self.ack_tasks.join_next().await {
             ended?;
         }

@@ -1,11 +1,14 @@
 //! `mqctl consume --exec`: runs a command for one record at a time, and turns its exit status into an outcome.
 //!
-//! The first ctrl-C or SIGTERM lets the running command finish, and the second ends it.
+//! The first ctrl-C or SIGTERM lets the running command finish, and the second ends it. So does the end of its lock.
 
-use std::{ffi::OsString, os::unix::ffi::OsStringExt, time::Duration};
+use std::{ffi::OsString, future::pending, os::unix::ffi::OsStringExt, time::Duration};
 
 use anyhow::Context;
-use mq_client::v1::{Delivery, Record, TopicPartition};
+use mq_client::{
+    JobSignal,
+    v1::{Delivery, Record, TopicPartition},
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
@@ -41,6 +44,8 @@ pub(super) enum Outcome {
     Failed(String),
     /// No attempt can succeed.
     Rejected(String),
+    /// The record was cancelled or may be with another worker, so the command was ended.
+    Lost,
 }
 
 /// Runs the command, and knows when to stop.
@@ -138,15 +143,17 @@ impl Executor {
             .expect("the signals are handled until the program ends");
     }
 
-    /// Runs the command for a record. `delivery` is its delivery by a queue.
+    /// Runs the command for a record. `delivery` is its delivery by a queue, with the signal of its lock.
     pub(super) async fn run(
         &mut self,
         session: &Session,
         printer: &Printer,
         named: &TopicPartition,
         record: &Record,
-        delivery: Option<&Delivery>,
+        delivery: Option<(&Delivery, JobSignal)>,
     ) -> anyhow::Result<Outcome> {
+        let (delivery, signal) = delivery.unzip();
+        let TopicPartition { topic, partition, .. } = named;
         let input = printer.formatted(session, named, record).await?;
         let process = Process::start(&self.line, variables(named, record, delivery), input);
         let mut process = process.context("could not start /bin/sh for --exec")?;
@@ -156,11 +163,22 @@ impl Executor {
             session.say("waiting for the running command; a second ctrl-C or SIGTERM ends it");
             self.until_signals(2).await;
         };
+        let lost = async {
+            match &signal {
+                Some(signal) => signal.raised().await,
+                None => pending().await,
+            }
+        };
         let ended = tokio::select! {
             biased;
             status = process.wait() => Ok(status?),
             () = sleep(self.hold_time) => Err(format!("exceeded --hold-time {}", humantime::format_duration(self.hold_time))),
             () = interrupted => Err("interrupted".to_owned()),
+            cause = lost => {
+                print_message(&format!("mqctl: ending the command on offset {} of {topic}/{partition}: {cause}", record.offset));
+                process.end().await?;
+                return Ok(Outcome::Lost);
+            }
         };
         if ended.is_err() {
             process.end().await?;
@@ -176,7 +194,6 @@ impl Executor {
 
         self.has_failed = true;
         self.is_broken = code.is_some_and(|code| NOT_RUNNABLE_STATUSES.contains(&code));
-        let TopicPartition { topic, partition, .. } = named;
         print_message(&format!(
             "mqctl: the command failed on offset {} of {topic}/{partition}: {cause}",
             record.offset

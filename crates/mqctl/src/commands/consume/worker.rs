@@ -141,7 +141,8 @@ async fn execute_all(
 
         let record = delivery.record.take().unwrap_or_default();
 
-        let outcome = executor.run(session, printer, &named, &record, Some(&delivery)).await;
+        let signal = consumer.signal(&delivery.lock_token);
+        let outcome = executor.run(session, printer, &named, &record, Some((&delivery, signal))).await;
         if outcome.is_err() || executor.is_finished() {
             consumer.stop();
         }
@@ -150,7 +151,7 @@ async fn execute_all(
             Ok(Outcome::Done) => (AckAction::Accept, ""),
             Ok(Outcome::Failed(reason)) => (AckAction::Release, reason.as_str()),
             Ok(Outcome::Rejected(reason)) => (AckAction::Reject, reason.as_str()),
-            Err(_) => (AckAction::Return, ""),
+            Ok(Outcome::Lost) | Err(_) => (AckAction::Return, ""),
         };
         let lock_tokens = vec![delivery.lock_token];
         consumer.acknowledge(Ack {
