@@ -1,4 +1,4 @@
-//! What the handlers of workers, consumers and processors have in common: their input, their errors, and how they are run.
+//! The input, the errors and the running of handlers, which workers, consumers and processors share.
 
 use std::{any::Any, collections::HashMap, error::Error, fmt, panic::AssertUnwindSafe};
 
@@ -40,8 +40,12 @@ impl ReceivedRecord {
     }
 
     pub(crate) fn failed_with(&self, source: HandlerError) -> RunError {
-        let (topic, partition, offset) = (self.topic.clone(), self.partition, self.record.offset);
-        RunError::Handler { topic, partition, offset, source }
+        RunError::Handler {
+            topic: self.topic.clone(),
+            partition: self.partition,
+            offset: self.record.offset,
+            source,
+        }
     }
 }
 

@@ -19,7 +19,7 @@ const ANY_PORT: &str = "127.0.0.1:0";
 /// How long a broker may take to start or to stop.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// What precedes the address in the line that a ready broker prints.
+/// The text before the address in the line that a ready broker prints.
 const READY_TEXT: &str = "is ready: gRPC ";
 
 /// An `mqd` process with free loopback ports and a temporary directory. Dropping this removes both. The broker also ends

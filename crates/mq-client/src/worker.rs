@@ -42,7 +42,8 @@ impl Default for WorkOptions {
 
 impl WorkOptions {
     fn queue_options(&self) -> Result<QueueOptions, ClientError> {
-        let (defaults, concurrency) = (QueueOptions::default(), self.concurrency);
+        let defaults = QueueOptions::default();
+        let concurrency = self.concurrency;
         let records_max = self.prefetch.unwrap_or(defaults.records_max.max(concurrency));
         if !(1..=records_max).contains(&concurrency) {
             let message = format!(

@@ -18,7 +18,7 @@ from ._session import Item
 
 
 class _Member(Stoppable[Item]):
-    """What the two kinds of consumer share."""
+    """The base of the blocking and the asyncio consumer."""
 
     _session: Member[Item]
 

@@ -1,4 +1,4 @@
-"""What becomes of a record on which a consumer's handler has failed."""
+"""The choices for a record on which a consumer's handler has failed."""
 
 from __future__ import annotations
 

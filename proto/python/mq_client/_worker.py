@@ -25,7 +25,7 @@ _TIMED_OUT = Decision("RELEASE", reason="the hold time has passed")
 
 
 class _Worker(Stoppable[Job]):
-    """What the two kinds of worker share."""
+    """The base of the blocking and the asyncio worker."""
 
     _session: Jobs
 

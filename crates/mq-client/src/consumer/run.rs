@@ -18,7 +18,7 @@ use crate::{
     producer::Input,
 };
 
-/// What [`Consumer::run`] does with a record whose handler has failed.
+/// The choices of [`Consumer::run`] for a record whose handler has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Recovery {

@@ -59,7 +59,7 @@ pub struct BatchDelivery {
     is_seen: bool,
 }
 
-/// What one sender has done about the deliveries of its records in one batch.
+/// The interest of one sender in the deliveries of its records in one batch.
 #[derive(Debug)]
 pub(super) struct Share {
     /// `None`: the sender is a handler.

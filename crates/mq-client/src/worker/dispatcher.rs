@@ -63,7 +63,7 @@ struct HeldJob {
     is_running: bool,
 }
 
-/// What a handler has left behind.
+/// The result and the sends of a handler that has ended.
 struct Ended {
     job_number: u64,
     result: Result<(), HandlerError>,
