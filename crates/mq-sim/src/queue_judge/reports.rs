@@ -19,7 +19,7 @@ pub(crate) enum Report {
         consumer: ConsumerId,
         at_ms: u64,
     },
-    /// It still believes in its lock after the reply to its pull with this sequence, which has listed no losses.
+    /// The worker believes in its lock after the reply to its pull with this sequence, which has listed no losses.
     Running {
         consumer: ConsumerId,
         sequence: u64,

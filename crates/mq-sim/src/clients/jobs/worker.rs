@@ -309,7 +309,9 @@ impl Jobs {
         worker.renews_at_us = now_us;
         worker.consumer.free_reserved(worker.feed, now_ms);
         let Some(Reply::Pulled(pulled)) = reply else { return };
-        if self.random.below(self.options.fails_one_in.saturating_mul(4)) == 0 {
+        // Replies that report lost locks are rare, and the leader must repeat them.
+        let is_lost_report = !pulled.lost.is_empty() && self.random.one_in(3);
+        if is_lost_report || self.random.below(self.options.fails_one_in.saturating_mul(4)) == 0 {
             return; // the reply is lost
         }
         if !worker.is_anonymous {
@@ -416,7 +418,9 @@ impl Jobs {
         let (random, lock_us) = (&mut self.random, self.options.queues[queue].lock_ms * 1_000);
         let done_us = now_us + random.scaled(1_000..=200_000);
         if self.options.has_habit(queue, Habit::GiveBack) && random.one_in(3) {
-            return vec![(done_us, ack(Verdict::Return))];
+            // After a short job, its worker has the newest pull, and would not get the job again anyway.
+            let returned_us = if random.one_in(2) { done_us } else { now_us + random.below(lock_us / 2) };
+            return vec![(returned_us, ack(Verdict::Return))];
         }
         if self.options.has_habit(queue, Habit::PutOff) && random.one_in(5) {
             let delay_ms = random.below(DELAY_MS_MAX);
