@@ -108,10 +108,10 @@ impl Program {
                 start(topic, Arc::clone(self).work(topic.to_owned(), options));
             }
             ["consume", topic, ref ask @ ..] => {
-                start(topic, Arc::clone(self).consume(topic.to_owned(), !ask.is_empty()))
+                start(topic, Arc::clone(self).consume(topic.to_owned(), !ask.is_empty()));
             }
             ["process", topic, output] => {
-                start(topic, Arc::clone(self).process(topic.to_owned(), output.to_owned()))
+                start(topic, Arc::clone(self).process(topic.to_owned(), output.to_owned()));
             }
             ["stop"] => _ = self.stop.send_replace(true),
             ["signal"] => return Ok(cause_name(job().signal.raised().await).to_owned()),
@@ -135,7 +135,7 @@ impl Program {
         let keyed = KeyedOptions::default();
         match how {
             "once" => {
-                _ = self.clients[0].produce_once(topic, [record], keyed.with_idempotency_key(value)).await?
+                _ = self.clients[0].produce_once(topic, [record], keyed.with_idempotency_key(value)).await?;
             }
             "atomic" => _ = self.clients[0].produce_atomic([(topic, record)], keyed).await?,
             _ => {
@@ -143,7 +143,7 @@ impl Program {
                 match how {
                     "wait" => _ = delivery.await?,
                     "callback" => {
-                        _ = tokio::spawn(delivery.into_future()).await.expect("it does not panic")?
+                        _ = tokio::spawn(delivery.into_future()).await.expect("it does not panic")?;
                     }
                     _ => drop(delivery),
                 }
@@ -237,7 +237,7 @@ fn start(topic: &str, running: impl Future<Output = Result<(), RunError>> + Send
         Ok(()) => println!("ended {topic}"),
         Err(RunError::Client(error)) => println!("ended {topic} {}", error.name()),
         Err(error @ RunError::Handler { partition, offset, .. }) => {
-            println!("ended {topic} {partition} {offset} {error}")
+            println!("ended {topic} {partition} {offset} {error}");
         }
         Err(error) => panic!("{error}"),
     }));
