@@ -1,7 +1,9 @@
 //! A broker with its engine and its log on a disk in memory, as a shell runs them. It has one replica of a partition
 //! with three voters. The target plays the other two.
 
-use mq_engine::{Effect, Engine, Input, Options, PartitionView, PeerMessage, WriteNumber};
+use mq_engine::{
+    Effect, Engine, Input, Options, PartitionView, PeerMessage, StateContent, StateMessage, WriteNumber,
+};
 use mq_log::disk::Crash;
 use mq_log::{MemDisk, Reader, ShardStore};
 use mq_model::Now;
@@ -251,6 +253,13 @@ impl Broker {
             match effect {
                 Effect::Persist { number, write } => self.queue_write(number, *write),
                 Effect::Send { message: PeerMessage::Raft(message), .. } => self.sent.push(message),
+                // The peers have no state to offer. A replica with an incomplete one would wait for silent peers for ever.
+                Effect::Send {
+                    message: PeerMessage::State(StateMessage { quorum, from, to, .. }), ..
+                } => {
+                    let refusal = StateMessage { quorum, from: to, to: from, content: StateContent::Refusal };
+                    self.inputs.push(Input::Peer(PeerMessage::State(refusal)));
+                }
                 Effect::Publish { view, .. } => self.view = Some(view),
                 Effect::Reply { id, outcome } => {
                     assert!(self.replies.insert(id, outcome).is_none(), "{id:?} was answered twice");
