@@ -448,8 +448,8 @@ type ProduceOnceRequest struct {
 	IdempotencyKey string                 `protobuf:"bytes,1,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // 1 to 255 bytes, such as a random UUID. Each user has keys of its own.
 	Topic          string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	Records        []*Record              `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"` // those of one partition keep their order
-	// Empty: each record's key chooses, as in ProduceRequest. Otherwise one partition for all records, or one for each,
-	// where -1 lets its key choose.
+	// Empty: each record's key chooses, as in ProduceRequest, and the idempotency key for the records without one.
+	// Otherwise one partition for all records, or one for each, where -1 lets the keys choose.
 	Partitions    []int32     `protobuf:"varint,4,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Compression   Compression `protobuf:"varint,5,opt,name=compression,proto3,enum=mq.v1.Compression" json:"compression,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -526,7 +526,7 @@ type ProduceOnceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partitions    []int32                `protobuf:"varint,1,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Offsets       []int64                `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	IsRepeat      bool                   `protobuf:"varint,3,opt,name=is_repeat,json=isRepeat,proto3" json:"is_repeat,omitempty"` // an earlier attempt with this key has reached the cluster
+	IsRepeat      bool                   `protobuf:"varint,3,opt,name=is_repeat,json=isRepeat,proto3" json:"is_repeat,omitempty"` // another attempt with this key has stored some or all of the records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +582,232 @@ func (x *ProduceOnceResponse) GetIsRepeat() bool {
 	return false
 }
 
+// Has 1 to 16,384 batches and calls together.
+type ProduceManyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batches       []*ProduceRequest      `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
+	Calls         []*ProduceOnceRequest  `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"` // those for the same partition are stored in one batch
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProduceManyRequest) Reset() {
+	*x = ProduceManyRequest{}
+	mi := &file_mq_v1_producer_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProduceManyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProduceManyRequest) ProtoMessage() {}
+
+func (x *ProduceManyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_producer_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProduceManyRequest.ProtoReflect.Descriptor instead.
+func (*ProduceManyRequest) Descriptor() ([]byte, []int) {
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ProduceManyRequest) GetBatches() []*ProduceRequest {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+func (x *ProduceManyRequest) GetCalls() []*ProduceOnceRequest {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+// Each batch and each call has its outcome in exactly one response.
+type ProduceManyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batches       []*BatchOutcome        `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
+	Calls         []*CallOutcome         `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProduceManyResponse) Reset() {
+	*x = ProduceManyResponse{}
+	mi := &file_mq_v1_producer_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProduceManyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProduceManyResponse) ProtoMessage() {}
+
+func (x *ProduceManyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_producer_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProduceManyResponse.ProtoReflect.Descriptor instead.
+func (*ProduceManyResponse) Descriptor() ([]byte, []int) {
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ProduceManyResponse) GetBatches() []*BatchOutcome {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+func (x *ProduceManyResponse) GetCalls() []*CallOutcome {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+type BatchOutcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         int32                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // in ProduceManyRequest.batches
+	Error         *ItemError             `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`       // set: at least one record was not appended, or its outcome is unknown
+	Response      *ProduceResponse       `protobuf:"bytes,3,opt,name=response,proto3" json:"response,omitempty"` // set without an error, and with PARTLY_APPENDED
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchOutcome) Reset() {
+	*x = BatchOutcome{}
+	mi := &file_mq_v1_producer_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchOutcome) ProtoMessage() {}
+
+func (x *BatchOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_producer_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchOutcome.ProtoReflect.Descriptor instead.
+func (*BatchOutcome) Descriptor() ([]byte, []int) {
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *BatchOutcome) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *BatchOutcome) GetError() *ItemError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *BatchOutcome) GetResponse() *ProduceResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+type CallOutcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         int32                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // in ProduceManyRequest.calls
+	Error         *ItemError             `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`       // as the failure of ProduceOnce
+	Response      *ProduceOnceResponse   `protobuf:"bytes,3,opt,name=response,proto3" json:"response,omitempty"` // set without an error
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallOutcome) Reset() {
+	*x = CallOutcome{}
+	mi := &file_mq_v1_producer_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallOutcome) ProtoMessage() {}
+
+func (x *CallOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_producer_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallOutcome.ProtoReflect.Descriptor instead.
+func (*CallOutcome) Descriptor() ([]byte, []int) {
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CallOutcome) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CallOutcome) GetError() *ItemError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *CallOutcome) GetResponse() *ProduceOnceResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
 type ProduceAtomicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in ProduceOnceRequest. May be empty if `commit` has a member: its offsets are the key then, so each may be
@@ -596,7 +822,7 @@ type ProduceAtomicRequest struct {
 
 func (x *ProduceAtomicRequest) Reset() {
 	*x = ProduceAtomicRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[6]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +834,7 @@ func (x *ProduceAtomicRequest) String() string {
 func (*ProduceAtomicRequest) ProtoMessage() {}
 
 func (x *ProduceAtomicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[6]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +847,7 @@ func (x *ProduceAtomicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceAtomicRequest.ProtoReflect.Descriptor instead.
 func (*ProduceAtomicRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{6}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProduceAtomicRequest) GetIdempotencyKey() string {
@@ -663,7 +889,7 @@ type TopicRecords struct {
 
 func (x *TopicRecords) Reset() {
 	*x = TopicRecords{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[7]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +901,7 @@ func (x *TopicRecords) String() string {
 func (*TopicRecords) ProtoMessage() {}
 
 func (x *TopicRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[7]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +914,7 @@ func (x *TopicRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicRecords.ProtoReflect.Descriptor instead.
 func (*TopicRecords) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{7}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TopicRecords) GetTopic() string {
@@ -717,14 +943,14 @@ type ProduceAtomicResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partitions    []int32                `protobuf:"varint,1,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Offsets       []int64                `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	IsRepeat      bool                   `protobuf:"varint,3,opt,name=is_repeat,json=isRepeat,proto3" json:"is_repeat,omitempty"` // as in ProduceOnceResponse
+	IsRepeat      bool                   `protobuf:"varint,3,opt,name=is_repeat,json=isRepeat,proto3" json:"is_repeat,omitempty"` // an earlier attempt with this key has reached the cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceAtomicResponse) Reset() {
 	*x = ProduceAtomicResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[8]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +962,7 @@ func (x *ProduceAtomicResponse) String() string {
 func (*ProduceAtomicResponse) ProtoMessage() {}
 
 func (x *ProduceAtomicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[8]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +975,7 @@ func (x *ProduceAtomicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceAtomicResponse.ProtoReflect.Descriptor instead.
 func (*ProduceAtomicResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{8}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProduceAtomicResponse) GetPartitions() []int32 {
@@ -783,7 +1009,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[9]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +1021,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[9]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +1034,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{9}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ProduceStreamRequest) GetCorrelationId() int64 {
@@ -839,7 +1065,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[10]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +1077,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[10]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +1090,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{10}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProduceStreamResponse) GetCorrelationId() int64 {
@@ -905,7 +1131,7 @@ type InitProducerRequest struct {
 
 func (x *InitProducerRequest) Reset() {
 	*x = InitProducerRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[11]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1143,7 @@ func (x *InitProducerRequest) String() string {
 func (*InitProducerRequest) ProtoMessage() {}
 
 func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[11]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1156,7 @@ func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerRequest.ProtoReflect.Descriptor instead.
 func (*InitProducerRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{11}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InitProducerRequest) GetTransactionalId() string {
@@ -957,7 +1183,7 @@ type InitProducerResponse struct {
 
 func (x *InitProducerResponse) Reset() {
 	*x = InitProducerResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[12]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1195,7 @@ func (x *InitProducerResponse) String() string {
 func (*InitProducerResponse) ProtoMessage() {}
 
 func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[12]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1208,7 @@ func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerResponse.ProtoReflect.Descriptor instead.
 func (*InitProducerResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{12}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InitProducerResponse) GetProducerId() int64 {
@@ -1009,7 +1235,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[13]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1247,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[13]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1260,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{13}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecallRequest) GetTopicPartition() *TopicPartition {
@@ -1059,7 +1285,7 @@ type RecallResponse struct {
 
 func (x *RecallResponse) Reset() {
 	*x = RecallResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[14]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1297,7 @@ func (x *RecallResponse) String() string {
 func (*RecallResponse) ProtoMessage() {}
 
 func (x *RecallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[14]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1310,7 @@ func (x *RecallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallResponse.ProtoReflect.Descriptor instead.
 func (*RecallResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{14}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{18}
 }
 
 type PrepareRequest struct {
@@ -1098,7 +1324,7 @@ type PrepareRequest struct {
 
 func (x *PrepareRequest) Reset() {
 	*x = PrepareRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[15]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1336,7 @@ func (x *PrepareRequest) String() string {
 func (*PrepareRequest) ProtoMessage() {}
 
 func (x *PrepareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[15]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1349,7 @@ func (x *PrepareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareRequest.ProtoReflect.Descriptor instead.
 func (*PrepareRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{15}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PrepareRequest) GetTopic() string {
@@ -1156,7 +1382,7 @@ type PrepareResponse struct {
 
 func (x *PrepareResponse) Reset() {
 	*x = PrepareResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[16]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1394,7 @@ func (x *PrepareResponse) String() string {
 func (*PrepareResponse) ProtoMessage() {}
 
 func (x *PrepareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[16]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1407,7 @@ func (x *PrepareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareResponse.ProtoReflect.Descriptor instead.
 func (*PrepareResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{16}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PrepareResponse) GetHandle() string {
@@ -1202,7 +1428,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[17]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1440,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[17]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1453,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{17}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResolveRequest) GetTopic() string {
@@ -1261,7 +1487,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[18]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1499,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[18]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1512,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{18}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResolveResponse) GetAlreadyResolved() bool {
@@ -1305,7 +1531,7 @@ type WatchUnresolvedRequest struct {
 
 func (x *WatchUnresolvedRequest) Reset() {
 	*x = WatchUnresolvedRequest{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[19]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1543,7 @@ func (x *WatchUnresolvedRequest) String() string {
 func (*WatchUnresolvedRequest) ProtoMessage() {}
 
 func (x *WatchUnresolvedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[19]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1556,7 @@ func (x *WatchUnresolvedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchUnresolvedRequest.ProtoReflect.Descriptor instead.
 func (*WatchUnresolvedRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{19}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchUnresolvedRequest) GetTopic() string {
@@ -1349,7 +1575,7 @@ type WatchUnresolvedResponse struct {
 
 func (x *WatchUnresolvedResponse) Reset() {
 	*x = WatchUnresolvedResponse{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[20]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1587,7 @@ func (x *WatchUnresolvedResponse) String() string {
 func (*WatchUnresolvedResponse) ProtoMessage() {}
 
 func (x *WatchUnresolvedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[20]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1600,7 @@ func (x *WatchUnresolvedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchUnresolvedResponse.ProtoReflect.Descriptor instead.
 func (*WatchUnresolvedResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{20}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchUnresolvedResponse) GetMessages() []*HalfMessage {
@@ -1395,7 +1621,7 @@ type HalfMessage struct {
 
 func (x *HalfMessage) Reset() {
 	*x = HalfMessage{}
-	mi := &file_mq_v1_producer_service_proto_msgTypes[21]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1633,7 @@ func (x *HalfMessage) String() string {
 func (*HalfMessage) ProtoMessage() {}
 
 func (x *HalfMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_producer_service_proto_msgTypes[21]
+	mi := &file_mq_v1_producer_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1646,7 @@ func (x *HalfMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HalfMessage.ProtoReflect.Descriptor instead.
 func (*HalfMessage) Descriptor() ([]byte, []int) {
-	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{21}
+	return file_mq_v1_producer_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HalfMessage) GetHandle() string {
@@ -1502,7 +1728,21 @@ const file_mq_v1_producer_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x03(\x05R\n" +
 	"partitions\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\x12\x1b\n" +
-	"\tis_repeat\x18\x03 \x01(\bR\bisRepeat\"\xcf\x01\n" +
+	"\tis_repeat\x18\x03 \x01(\bR\bisRepeat\"v\n" +
+	"\x12ProduceManyRequest\x12/\n" +
+	"\abatches\x18\x01 \x03(\v2\x15.mq.v1.ProduceRequestR\abatches\x12/\n" +
+	"\x05calls\x18\x02 \x03(\v2\x19.mq.v1.ProduceOnceRequestR\x05calls\"n\n" +
+	"\x13ProduceManyResponse\x12-\n" +
+	"\abatches\x18\x01 \x03(\v2\x13.mq.v1.BatchOutcomeR\abatches\x12(\n" +
+	"\x05calls\x18\x02 \x03(\v2\x12.mq.v1.CallOutcomeR\x05calls\"\x80\x01\n" +
+	"\fBatchOutcome\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x05R\x05index\x12&\n" +
+	"\x05error\x18\x02 \x01(\v2\x10.mq.v1.ItemErrorR\x05error\x122\n" +
+	"\bresponse\x18\x03 \x01(\v2\x16.mq.v1.ProduceResponseR\bresponse\"\x83\x01\n" +
+	"\vCallOutcome\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x05R\x05index\x12&\n" +
+	"\x05error\x18\x02 \x01(\v2\x10.mq.v1.ItemErrorR\x05error\x126\n" +
+	"\bresponse\x18\x03 \x01(\v2\x1a.mq.v1.ProduceOnceResponseR\bresponse\"\xcf\x01\n" +
 	"\x14ProduceAtomicRequest\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12+\n" +
 	"\x06writes\x18\x02 \x03(\v2\x13.mq.v1.TopicRecordsR\x06writes\x12+\n" +
@@ -1567,11 +1807,12 @@ const file_mq_v1_producer_service_proto_rawDesc = "" +
 	"Resolution\x12\x1a\n" +
 	"\x16RESOLUTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11RESOLUTION_COMMIT\x10\x01\x12\x17\n" +
-	"\x13RESOLUTION_ROLLBACK\x10\x022\xf5\x04\n" +
+	"\x13RESOLUTION_ROLLBACK\x10\x022\xbd\x05\n" +
 	"\x0fProducerService\x128\n" +
 	"\aProduce\x12\x15.mq.v1.ProduceRequest\x1a\x16.mq.v1.ProduceResponse\x12D\n" +
 	"\vProduceOnce\x12\x19.mq.v1.ProduceOnceRequest\x1a\x1a.mq.v1.ProduceOnceResponse\x12J\n" +
-	"\rProduceAtomic\x12\x1b.mq.v1.ProduceAtomicRequest\x1a\x1c.mq.v1.ProduceAtomicResponse\x12N\n" +
+	"\rProduceAtomic\x12\x1b.mq.v1.ProduceAtomicRequest\x1a\x1c.mq.v1.ProduceAtomicResponse\x12F\n" +
+	"\vProduceMany\x12\x19.mq.v1.ProduceManyRequest\x1a\x1a.mq.v1.ProduceManyResponse0\x01\x12N\n" +
 	"\rProduceStream\x12\x1b.mq.v1.ProduceStreamRequest\x1a\x1c.mq.v1.ProduceStreamResponse(\x010\x01\x12G\n" +
 	"\fInitProducer\x12\x1a.mq.v1.InitProducerRequest\x1a\x1b.mq.v1.InitProducerResponse\x125\n" +
 	"\x06Recall\x12\x14.mq.v1.RecallRequest\x1a\x15.mq.v1.RecallResponse\x128\n" +
@@ -1593,7 +1834,7 @@ func file_mq_v1_producer_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_producer_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_mq_v1_producer_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_mq_v1_producer_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_mq_v1_producer_service_proto_goTypes = []any{
 	(Resolution)(0),                 // 0: mq.v1.Resolution
 	(*ProduceRequest)(nil),          // 1: mq.v1.ProduceRequest
@@ -1602,76 +1843,90 @@ var file_mq_v1_producer_service_proto_goTypes = []any{
 	(*ProducedPartition)(nil),       // 4: mq.v1.ProducedPartition
 	(*ProduceOnceRequest)(nil),      // 5: mq.v1.ProduceOnceRequest
 	(*ProduceOnceResponse)(nil),     // 6: mq.v1.ProduceOnceResponse
-	(*ProduceAtomicRequest)(nil),    // 7: mq.v1.ProduceAtomicRequest
-	(*TopicRecords)(nil),            // 8: mq.v1.TopicRecords
-	(*ProduceAtomicResponse)(nil),   // 9: mq.v1.ProduceAtomicResponse
-	(*ProduceStreamRequest)(nil),    // 10: mq.v1.ProduceStreamRequest
-	(*ProduceStreamResponse)(nil),   // 11: mq.v1.ProduceStreamResponse
-	(*InitProducerRequest)(nil),     // 12: mq.v1.InitProducerRequest
-	(*InitProducerResponse)(nil),    // 13: mq.v1.InitProducerResponse
-	(*RecallRequest)(nil),           // 14: mq.v1.RecallRequest
-	(*RecallResponse)(nil),          // 15: mq.v1.RecallResponse
-	(*PrepareRequest)(nil),          // 16: mq.v1.PrepareRequest
-	(*PrepareResponse)(nil),         // 17: mq.v1.PrepareResponse
-	(*ResolveRequest)(nil),          // 18: mq.v1.ResolveRequest
-	(*ResolveResponse)(nil),         // 19: mq.v1.ResolveResponse
-	(*WatchUnresolvedRequest)(nil),  // 20: mq.v1.WatchUnresolvedRequest
-	(*WatchUnresolvedResponse)(nil), // 21: mq.v1.WatchUnresolvedResponse
-	(*HalfMessage)(nil),             // 22: mq.v1.HalfMessage
-	(*Record)(nil),                  // 23: mq.v1.Record
-	(Compression)(0),                // 24: mq.v1.Compression
-	(Acks)(0),                       // 25: mq.v1.Acks
-	(*TopicPartition)(nil),          // 26: mq.v1.TopicPartition
-	(*ItemError)(nil),               // 27: mq.v1.ItemError
-	(Durability)(0),                 // 28: mq.v1.Durability
-	(*GroupOffsets)(nil),            // 29: mq.v1.GroupOffsets
+	(*ProduceManyRequest)(nil),      // 7: mq.v1.ProduceManyRequest
+	(*ProduceManyResponse)(nil),     // 8: mq.v1.ProduceManyResponse
+	(*BatchOutcome)(nil),            // 9: mq.v1.BatchOutcome
+	(*CallOutcome)(nil),             // 10: mq.v1.CallOutcome
+	(*ProduceAtomicRequest)(nil),    // 11: mq.v1.ProduceAtomicRequest
+	(*TopicRecords)(nil),            // 12: mq.v1.TopicRecords
+	(*ProduceAtomicResponse)(nil),   // 13: mq.v1.ProduceAtomicResponse
+	(*ProduceStreamRequest)(nil),    // 14: mq.v1.ProduceStreamRequest
+	(*ProduceStreamResponse)(nil),   // 15: mq.v1.ProduceStreamResponse
+	(*InitProducerRequest)(nil),     // 16: mq.v1.InitProducerRequest
+	(*InitProducerResponse)(nil),    // 17: mq.v1.InitProducerResponse
+	(*RecallRequest)(nil),           // 18: mq.v1.RecallRequest
+	(*RecallResponse)(nil),          // 19: mq.v1.RecallResponse
+	(*PrepareRequest)(nil),          // 20: mq.v1.PrepareRequest
+	(*PrepareResponse)(nil),         // 21: mq.v1.PrepareResponse
+	(*ResolveRequest)(nil),          // 22: mq.v1.ResolveRequest
+	(*ResolveResponse)(nil),         // 23: mq.v1.ResolveResponse
+	(*WatchUnresolvedRequest)(nil),  // 24: mq.v1.WatchUnresolvedRequest
+	(*WatchUnresolvedResponse)(nil), // 25: mq.v1.WatchUnresolvedResponse
+	(*HalfMessage)(nil),             // 26: mq.v1.HalfMessage
+	(*Record)(nil),                  // 27: mq.v1.Record
+	(Compression)(0),                // 28: mq.v1.Compression
+	(Acks)(0),                       // 29: mq.v1.Acks
+	(*TopicPartition)(nil),          // 30: mq.v1.TopicPartition
+	(*ItemError)(nil),               // 31: mq.v1.ItemError
+	(Durability)(0),                 // 32: mq.v1.Durability
+	(*GroupOffsets)(nil),            // 33: mq.v1.GroupOffsets
 }
 var file_mq_v1_producer_service_proto_depIdxs = []int32{
-	23, // 0: mq.v1.ProduceRequest.records:type_name -> mq.v1.Record
-	24, // 1: mq.v1.ProduceRequest.compression:type_name -> mq.v1.Compression
-	25, // 2: mq.v1.ProduceRequest.acks:type_name -> mq.v1.Acks
+	27, // 0: mq.v1.ProduceRequest.records:type_name -> mq.v1.Record
+	28, // 1: mq.v1.ProduceRequest.compression:type_name -> mq.v1.Compression
+	29, // 2: mq.v1.ProduceRequest.acks:type_name -> mq.v1.Acks
 	2,  // 3: mq.v1.ProduceRequest.producer:type_name -> mq.v1.ProducerIdentity
 	4,  // 4: mq.v1.ProduceResponse.partitions:type_name -> mq.v1.ProducedPartition
-	26, // 5: mq.v1.ProducedPartition.topic_partition:type_name -> mq.v1.TopicPartition
-	27, // 6: mq.v1.ProducedPartition.error:type_name -> mq.v1.ItemError
-	28, // 7: mq.v1.ProducedPartition.durability:type_name -> mq.v1.Durability
-	23, // 8: mq.v1.ProduceOnceRequest.records:type_name -> mq.v1.Record
-	24, // 9: mq.v1.ProduceOnceRequest.compression:type_name -> mq.v1.Compression
-	8,  // 10: mq.v1.ProduceAtomicRequest.writes:type_name -> mq.v1.TopicRecords
-	29, // 11: mq.v1.ProduceAtomicRequest.commit:type_name -> mq.v1.GroupOffsets
-	24, // 12: mq.v1.ProduceAtomicRequest.compression:type_name -> mq.v1.Compression
-	23, // 13: mq.v1.TopicRecords.records:type_name -> mq.v1.Record
-	1,  // 14: mq.v1.ProduceStreamRequest.request:type_name -> mq.v1.ProduceRequest
-	27, // 15: mq.v1.ProduceStreamResponse.error:type_name -> mq.v1.ItemError
-	3,  // 16: mq.v1.ProduceStreamResponse.response:type_name -> mq.v1.ProduceResponse
-	26, // 17: mq.v1.RecallRequest.topic_partition:type_name -> mq.v1.TopicPartition
-	23, // 18: mq.v1.PrepareRequest.record:type_name -> mq.v1.Record
-	0,  // 19: mq.v1.ResolveRequest.resolution:type_name -> mq.v1.Resolution
-	22, // 20: mq.v1.WatchUnresolvedResponse.messages:type_name -> mq.v1.HalfMessage
-	23, // 21: mq.v1.HalfMessage.record:type_name -> mq.v1.Record
-	1,  // 22: mq.v1.ProducerService.Produce:input_type -> mq.v1.ProduceRequest
-	5,  // 23: mq.v1.ProducerService.ProduceOnce:input_type -> mq.v1.ProduceOnceRequest
-	7,  // 24: mq.v1.ProducerService.ProduceAtomic:input_type -> mq.v1.ProduceAtomicRequest
-	10, // 25: mq.v1.ProducerService.ProduceStream:input_type -> mq.v1.ProduceStreamRequest
-	12, // 26: mq.v1.ProducerService.InitProducer:input_type -> mq.v1.InitProducerRequest
-	14, // 27: mq.v1.ProducerService.Recall:input_type -> mq.v1.RecallRequest
-	16, // 28: mq.v1.ProducerService.Prepare:input_type -> mq.v1.PrepareRequest
-	18, // 29: mq.v1.ProducerService.Resolve:input_type -> mq.v1.ResolveRequest
-	20, // 30: mq.v1.ProducerService.WatchUnresolved:input_type -> mq.v1.WatchUnresolvedRequest
-	3,  // 31: mq.v1.ProducerService.Produce:output_type -> mq.v1.ProduceResponse
-	6,  // 32: mq.v1.ProducerService.ProduceOnce:output_type -> mq.v1.ProduceOnceResponse
-	9,  // 33: mq.v1.ProducerService.ProduceAtomic:output_type -> mq.v1.ProduceAtomicResponse
-	11, // 34: mq.v1.ProducerService.ProduceStream:output_type -> mq.v1.ProduceStreamResponse
-	13, // 35: mq.v1.ProducerService.InitProducer:output_type -> mq.v1.InitProducerResponse
-	15, // 36: mq.v1.ProducerService.Recall:output_type -> mq.v1.RecallResponse
-	17, // 37: mq.v1.ProducerService.Prepare:output_type -> mq.v1.PrepareResponse
-	19, // 38: mq.v1.ProducerService.Resolve:output_type -> mq.v1.ResolveResponse
-	21, // 39: mq.v1.ProducerService.WatchUnresolved:output_type -> mq.v1.WatchUnresolvedResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	30, // 5: mq.v1.ProducedPartition.topic_partition:type_name -> mq.v1.TopicPartition
+	31, // 6: mq.v1.ProducedPartition.error:type_name -> mq.v1.ItemError
+	32, // 7: mq.v1.ProducedPartition.durability:type_name -> mq.v1.Durability
+	27, // 8: mq.v1.ProduceOnceRequest.records:type_name -> mq.v1.Record
+	28, // 9: mq.v1.ProduceOnceRequest.compression:type_name -> mq.v1.Compression
+	1,  // 10: mq.v1.ProduceManyRequest.batches:type_name -> mq.v1.ProduceRequest
+	5,  // 11: mq.v1.ProduceManyRequest.calls:type_name -> mq.v1.ProduceOnceRequest
+	9,  // 12: mq.v1.ProduceManyResponse.batches:type_name -> mq.v1.BatchOutcome
+	10, // 13: mq.v1.ProduceManyResponse.calls:type_name -> mq.v1.CallOutcome
+	31, // 14: mq.v1.BatchOutcome.error:type_name -> mq.v1.ItemError
+	3,  // 15: mq.v1.BatchOutcome.response:type_name -> mq.v1.ProduceResponse
+	31, // 16: mq.v1.CallOutcome.error:type_name -> mq.v1.ItemError
+	6,  // 17: mq.v1.CallOutcome.response:type_name -> mq.v1.ProduceOnceResponse
+	12, // 18: mq.v1.ProduceAtomicRequest.writes:type_name -> mq.v1.TopicRecords
+	33, // 19: mq.v1.ProduceAtomicRequest.commit:type_name -> mq.v1.GroupOffsets
+	28, // 20: mq.v1.ProduceAtomicRequest.compression:type_name -> mq.v1.Compression
+	27, // 21: mq.v1.TopicRecords.records:type_name -> mq.v1.Record
+	1,  // 22: mq.v1.ProduceStreamRequest.request:type_name -> mq.v1.ProduceRequest
+	31, // 23: mq.v1.ProduceStreamResponse.error:type_name -> mq.v1.ItemError
+	3,  // 24: mq.v1.ProduceStreamResponse.response:type_name -> mq.v1.ProduceResponse
+	30, // 25: mq.v1.RecallRequest.topic_partition:type_name -> mq.v1.TopicPartition
+	27, // 26: mq.v1.PrepareRequest.record:type_name -> mq.v1.Record
+	0,  // 27: mq.v1.ResolveRequest.resolution:type_name -> mq.v1.Resolution
+	26, // 28: mq.v1.WatchUnresolvedResponse.messages:type_name -> mq.v1.HalfMessage
+	27, // 29: mq.v1.HalfMessage.record:type_name -> mq.v1.Record
+	1,  // 30: mq.v1.ProducerService.Produce:input_type -> mq.v1.ProduceRequest
+	5,  // 31: mq.v1.ProducerService.ProduceOnce:input_type -> mq.v1.ProduceOnceRequest
+	11, // 32: mq.v1.ProducerService.ProduceAtomic:input_type -> mq.v1.ProduceAtomicRequest
+	7,  // 33: mq.v1.ProducerService.ProduceMany:input_type -> mq.v1.ProduceManyRequest
+	14, // 34: mq.v1.ProducerService.ProduceStream:input_type -> mq.v1.ProduceStreamRequest
+	16, // 35: mq.v1.ProducerService.InitProducer:input_type -> mq.v1.InitProducerRequest
+	18, // 36: mq.v1.ProducerService.Recall:input_type -> mq.v1.RecallRequest
+	20, // 37: mq.v1.ProducerService.Prepare:input_type -> mq.v1.PrepareRequest
+	22, // 38: mq.v1.ProducerService.Resolve:input_type -> mq.v1.ResolveRequest
+	24, // 39: mq.v1.ProducerService.WatchUnresolved:input_type -> mq.v1.WatchUnresolvedRequest
+	3,  // 40: mq.v1.ProducerService.Produce:output_type -> mq.v1.ProduceResponse
+	6,  // 41: mq.v1.ProducerService.ProduceOnce:output_type -> mq.v1.ProduceOnceResponse
+	13, // 42: mq.v1.ProducerService.ProduceAtomic:output_type -> mq.v1.ProduceAtomicResponse
+	8,  // 43: mq.v1.ProducerService.ProduceMany:output_type -> mq.v1.ProduceManyResponse
+	15, // 44: mq.v1.ProducerService.ProduceStream:output_type -> mq.v1.ProduceStreamResponse
+	17, // 45: mq.v1.ProducerService.InitProducer:output_type -> mq.v1.InitProducerResponse
+	19, // 46: mq.v1.ProducerService.Recall:output_type -> mq.v1.RecallResponse
+	21, // 47: mq.v1.ProducerService.Prepare:output_type -> mq.v1.PrepareResponse
+	23, // 48: mq.v1.ProducerService.Resolve:output_type -> mq.v1.ResolveResponse
+	25, // 49: mq.v1.ProducerService.WatchUnresolved:output_type -> mq.v1.WatchUnresolvedResponse
+	40, // [40:50] is the sub-list for method output_type
+	30, // [30:40] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_producer_service_proto_init() }
@@ -1682,14 +1937,14 @@ func file_mq_v1_producer_service_proto_init() {
 	file_mq_v1_error_proto_init()
 	file_mq_v1_record_proto_init()
 	file_mq_v1_producer_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_mq_v1_producer_service_proto_msgTypes[15].OneofWrappers = []any{}
+	file_mq_v1_producer_service_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_producer_service_proto_rawDesc), len(file_mq_v1_producer_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

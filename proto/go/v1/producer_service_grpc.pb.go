@@ -22,6 +22,7 @@ const (
 	ProducerService_Produce_FullMethodName         = "/mq.v1.ProducerService/Produce"
 	ProducerService_ProduceOnce_FullMethodName     = "/mq.v1.ProducerService/ProduceOnce"
 	ProducerService_ProduceAtomic_FullMethodName   = "/mq.v1.ProducerService/ProduceAtomic"
+	ProducerService_ProduceMany_FullMethodName     = "/mq.v1.ProducerService/ProduceMany"
 	ProducerService_ProduceStream_FullMethodName   = "/mq.v1.ProducerService/ProduceStream"
 	ProducerService_InitProducer_FullMethodName    = "/mq.v1.ProducerService/InitProducer"
 	ProducerService_Recall_FullMethodName          = "/mq.v1.ProducerService/Recall"
@@ -48,12 +49,12 @@ type ProducerServiceClient interface {
 	// Needs: write topic.
 	Produce(ctx context.Context, in *ProduceRequest, opts ...grpc.CallOption) (*ProduceResponse, error)
 	// Appends records once, however often the request is sent. After UNAVAILABLE, UNKNOWN, RESOURCE_EXHAUSTED, a deadline or
-	// a broken connection, send it again unchanged, to any broker. A repeat gets the first answer, and a request that
-	// has the key of other records is refused.
+	// a broken connection, send it again unchanged, to any broker. A repeat gets the first answer. A partition that has
+	// stored other records under the key refuses the request.
 	//
-	// The key is remembered for five minutes from the first attempt (groups.idempotency_window): the last attempt must have
-	// ended by then. A call that fails may have stored the records of some partitions, and a repeat stores the others.
-	// Calls that are in flight together may be appended in any order.
+	// Each partition that stores records of the call remembers its key, by default for five minutes (the topic config
+	// idempotency.window.ms): the last attempt must have ended by then. A call that fails may have stored the records of some
+	// partitions, and a repeat stores the others. Calls that are in flight together may be appended in any order.
 	// For: applications.
 	// Needs: write topic.
 	ProduceOnce(ctx context.Context, in *ProduceOnceRequest, opts ...grpc.CallOption) (*ProduceOnceResponse, error)
@@ -65,6 +66,19 @@ type ProducerServiceClient interface {
 	// For: applications.
 	// Needs: write topic, read group, read topic. Reading is needed only for `commit`.
 	ProduceAtomic(ctx context.Context, in *ProduceAtomicRequest, opts ...grpc.CallOption) (*ProduceAtomicResponse, error)
+	// Carries out the batches of many partitions and many calls with an idempotency key, each as Produce or ProduceOnce
+	// would. They succeed or fail separately and in any order, so a request should have at most one batch for a partition.
+	//
+	// Each response has the outcomes that have become known since the previous one, and the stream ends with OK after the
+	// last. The first response is sent at most 50 ms after the request has arrived, even if it has no outcome. So a client
+	// can measure its link, and send more, while a partition is unavailable.
+	//
+	// If the call fails with a reason before its first response, nothing was carried out. After any other failure, the
+	// missing outcomes are unknown. The header Idempotency-Key has no effect if each batch has a producer ID, and is
+	// otherwise refused.
+	// For: libraries.
+	// Needs: write topic.
+	ProduceMany(ctx context.Context, in *ProduceManyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProduceManyResponse], error)
 	// Appends records with many requests in flight. The requests for a partition are carried out, and their responses
 	// sent, in the order of the requests. This order does not hold between partitions.
 	//
@@ -143,9 +157,28 @@ func (c *producerServiceClient) ProduceAtomic(ctx context.Context, in *ProduceAt
 	return out, nil
 }
 
+func (c *producerServiceClient) ProduceMany(ctx context.Context, in *ProduceManyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProduceManyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ProducerService_ServiceDesc.Streams[0], ProducerService_ProduceMany_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ProduceManyRequest, ProduceManyResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ProducerService_ProduceManyClient = grpc.ServerStreamingClient[ProduceManyResponse]
+
 func (c *producerServiceClient) ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ProducerService_ServiceDesc.Streams[0], ProducerService_ProduceStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ProducerService_ServiceDesc.Streams[1], ProducerService_ProduceStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +231,7 @@ func (c *producerServiceClient) Resolve(ctx context.Context, in *ResolveRequest,
 
 func (c *producerServiceClient) WatchUnresolved(ctx context.Context, in *WatchUnresolvedRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchUnresolvedResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ProducerService_ServiceDesc.Streams[1], ProducerService_WatchUnresolved_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ProducerService_ServiceDesc.Streams[2], ProducerService_WatchUnresolved_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -233,12 +266,12 @@ type ProducerServiceServer interface {
 	// Needs: write topic.
 	Produce(context.Context, *ProduceRequest) (*ProduceResponse, error)
 	// Appends records once, however often the request is sent. After UNAVAILABLE, UNKNOWN, RESOURCE_EXHAUSTED, a deadline or
-	// a broken connection, send it again unchanged, to any broker. A repeat gets the first answer, and a request that
-	// has the key of other records is refused.
+	// a broken connection, send it again unchanged, to any broker. A repeat gets the first answer. A partition that has
+	// stored other records under the key refuses the request.
 	//
-	// The key is remembered for five minutes from the first attempt (groups.idempotency_window): the last attempt must have
-	// ended by then. A call that fails may have stored the records of some partitions, and a repeat stores the others.
-	// Calls that are in flight together may be appended in any order.
+	// Each partition that stores records of the call remembers its key, by default for five minutes (the topic config
+	// idempotency.window.ms): the last attempt must have ended by then. A call that fails may have stored the records of some
+	// partitions, and a repeat stores the others. Calls that are in flight together may be appended in any order.
 	// For: applications.
 	// Needs: write topic.
 	ProduceOnce(context.Context, *ProduceOnceRequest) (*ProduceOnceResponse, error)
@@ -250,6 +283,19 @@ type ProducerServiceServer interface {
 	// For: applications.
 	// Needs: write topic, read group, read topic. Reading is needed only for `commit`.
 	ProduceAtomic(context.Context, *ProduceAtomicRequest) (*ProduceAtomicResponse, error)
+	// Carries out the batches of many partitions and many calls with an idempotency key, each as Produce or ProduceOnce
+	// would. They succeed or fail separately and in any order, so a request should have at most one batch for a partition.
+	//
+	// Each response has the outcomes that have become known since the previous one, and the stream ends with OK after the
+	// last. The first response is sent at most 50 ms after the request has arrived, even if it has no outcome. So a client
+	// can measure its link, and send more, while a partition is unavailable.
+	//
+	// If the call fails with a reason before its first response, nothing was carried out. After any other failure, the
+	// missing outcomes are unknown. The header Idempotency-Key has no effect if each batch has a producer ID, and is
+	// otherwise refused.
+	// For: libraries.
+	// Needs: write topic.
+	ProduceMany(*ProduceManyRequest, grpc.ServerStreamingServer[ProduceManyResponse]) error
 	// Appends records with many requests in flight. The requests for a partition are carried out, and their responses
 	// sent, in the order of the requests. This order does not hold between partitions.
 	//
@@ -306,6 +352,9 @@ func (UnimplementedProducerServiceServer) ProduceOnce(context.Context, *ProduceO
 }
 func (UnimplementedProducerServiceServer) ProduceAtomic(context.Context, *ProduceAtomicRequest) (*ProduceAtomicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProduceAtomic not implemented")
+}
+func (UnimplementedProducerServiceServer) ProduceMany(*ProduceManyRequest, grpc.ServerStreamingServer[ProduceManyResponse]) error {
+	return status.Error(codes.Unimplemented, "method ProduceMany not implemented")
 }
 func (UnimplementedProducerServiceServer) ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error {
 	return status.Error(codes.Unimplemented, "method ProduceStream not implemented")
@@ -399,6 +448,17 @@ func _ProducerService_ProduceAtomic_Handler(srv interface{}, ctx context.Context
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _ProducerService_ProduceMany_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ProduceManyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ProducerServiceServer).ProduceMany(m, &grpc.GenericServerStream[ProduceManyRequest, ProduceManyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ProducerService_ProduceManyServer = grpc.ServerStreamingServer[ProduceManyResponse]
 
 func _ProducerService_ProduceStream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(ProducerServiceServer).ProduceStream(&grpc.GenericServerStream[ProduceStreamRequest, ProduceStreamResponse]{ServerStream: stream})
@@ -527,6 +587,11 @@ var ProducerService_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ProduceMany",
+			Handler:       _ProducerService_ProduceMany_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "ProduceStream",
 			Handler:       _ProducerService_ProduceStream_Handler,
