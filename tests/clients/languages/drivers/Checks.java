@@ -16,6 +16,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
@@ -81,7 +82,10 @@ class Checks {
       expiredWaitHandlesNothing();
       closeReportsFailuresOfEndedThreads();
       hooksSeeEverySend();
+      keyedCallsShareOneRequest();
+      abandonedKeyedCallIsNotSent();
     }
+    requestsAreSplitToTheBrokersLimit();
   }
 
   static MqClient.Builder builder() {
@@ -252,6 +256,90 @@ class Checks {
       expect("TOKEN_FAILED", outcome(all::join));
       expect("ok", other.submit(() -> outcome(client::flush)).get());
       other.shutdown();
+    }
+  }
+
+  /** Starts a keyed call on a new thread, and returns when the call waits for its outcome. */
+  static FutureTask<String> beginKeyedCall(
+      MqClient client, String key, String topic, Message message) {
+    var task = new FutureTask<>(() -> outcome(() -> client.sendOnce(key, topic, message)));
+    var thread = new Thread(task);
+    thread.start();
+    while (thread.getState() != Thread.State.TIMED_WAITING && !task.isDone()) {
+      LockSupport.parkNanos(100_000);
+    }
+    return task;
+  }
+
+  /** The token function counts the requests, and holds the first back until all calls wait. */
+  static void keyedCallsShareOneRequest() throws Exception {
+    var gate = new CompletableFuture<String>();
+    var requestsCount = new AtomicInteger();
+    Callable<String> token =
+        () -> {
+          requestsCount.incrementAndGet();
+          return gate.get();
+        };
+    try (var client = builder().token(token).timeout(Duration.ofMinutes(1)).build()) {
+      List<FutureTask<String>> calls = new ArrayList<>();
+      for (int number = 0; number < 20; number++) {
+        calls.add(beginKeyedCall(client, "shared" + number, ACCEPTING, MESSAGE));
+      }
+      var refused = beginKeyedCall(client, "refused", REFUSING, MESSAGE);
+      gate.complete("token");
+
+      expect("INVALID_REQUEST", refused.get());
+      for (var call : calls) {
+        expect("ok", call.get());
+      }
+      expect(1, requestsCount.get());
+    }
+  }
+
+  /** An interrupted call that has not left the client is not stored, and frees the buffer. */
+  static void abandonedKeyedCallIsNotSent() {
+    var gate = new CompletableFuture<String>();
+    try (var client = builder().token(gate::get).bufferBytes(1).build()) {
+      Thread.currentThread().interrupt();
+      try {
+        client.sendOnce("abandoned", ACCEPTING, MESSAGE);
+        throw new AssertionError("the call has not waited for its token");
+      } catch (MqException error) {
+        expect("CANCELLED false", error.reason() + " " + error.isOutcomeUnknown());
+        expect(true, Thread.interrupted());
+      }
+
+      gate.complete("token");
+      expect(false, client.sendOnce("abandoned", ACCEPTING, MESSAGE).isRepeat());
+    }
+  }
+
+  /** Only the message that exceeds the limit by itself fails, and the others keep their order. */
+  static void requestsAreSplitToTheBrokersLimit() throws Exception {
+    final int partitionsCount = 4;
+    var small = Message.builder().value(new byte[20_000]);
+    var gate = new CompletableFuture<String>();
+    try (var broker = TestBroker.start(Map.of("limits.request_bytes_max", "64KiB"));
+        var admin = MqClient.builder().brokers(broker.address()).build();
+        var client = MqClient.builder().brokers(broker.address()).token(gate::get).build()) {
+      admin.createTopic("keyed", 1);
+      admin.createTopic("batched", partitionsCount);
+      final var before = beginKeyedCall(client, "before", "keyed", small.build());
+      final var large = beginKeyedCall(client, "large", "keyed", Message.of(new byte[100_000]));
+      final var after = beginKeyedCall(client, "after", "keyed", small.build());
+      gate.complete("token");
+      expect(
+          List.of("ok", "BATCH_TOO_LARGE", "ok"), List.of(before.get(), large.get(), after.get()));
+
+      // This client has not yet learnt the limit.
+      List<CompletableFuture<Position>> sends = new ArrayList<>();
+      for (int number = 0; number < 25 * partitionsCount; number++) {
+        sends.add(admin.send("batched", small.partition(number % partitionsCount).build()));
+      }
+      for (int number = 0; number < sends.size(); number++) {
+        var expected = new Position("batched", number % partitionsCount, number / partitionsCount);
+        expect(expected, sends.get(number).join());
+      }
     }
   }
 

@@ -118,6 +118,7 @@ class Remote implements AutoCloseable {
     return switch (words[0]) {
       case "ambient" -> AMBIENT.get() == null ? "unset" : "set";
       case "send" -> send(words[1], words[2], words[3]);
+      case "once" -> sendOnce(words[1], words[2], words[3], milliseconds(words[4]));
       case "bytes" -> sendBytes(words[1]);
       case "trace" -> Span.current().getSpanContext().getTraceId();
       case "broker" -> startBroker();
@@ -157,6 +158,16 @@ class Remote implements AutoCloseable {
       default -> throw new IllegalArgumentException(how);
     }
     return "ok";
+  }
+
+  static String sendOnce(String topic, String key, String value, Duration delay) {
+    var message = Message.builder().value(value);
+    if (!delay.isZero()) {
+      message.delay(delay);
+    }
+    var stored = client.sendOnce(key, topic, message.build());
+    var position = stored.positions().get(0);
+    return position.partition() + " " + position.offset() + " " + stored.isRepeat();
   }
 
   /** The library takes only arrays, which the program may reuse at once. */

@@ -143,12 +143,10 @@ public final class ConsumerBuilder {
               .getOffsetsCount()
           < count) {
         var error =
-            new MqException(
-                "DEADLINE_EXCEEDED",
+            MqException.timedOut(
                 "the group has no position in some partitions of "
                     + topic
-                    + "; check that they have leaders",
-                MqException.Kind.TRANSIENT);
+                    + "; check that they have leaders");
         if (Brokers.now() > deadline) {
           throw error;
         }

@@ -17,8 +17,6 @@ import mq.v1.AdminServiceGrpc;
 import mq.v1.ConfigureQueueRequest;
 import mq.v1.CreateTopicRequest;
 import mq.v1.DescribeTopicRequest;
-import mq.v1.ProduceOnceRequest;
-import mq.v1.ProducerServiceGrpc;
 import mq.v1.QueueServiceGrpc;
 
 /**
@@ -62,7 +60,7 @@ public final class MqClient implements AutoCloseable {
    *
    * <p>Concurrent sends share requests, without waiting for others to join. Retries store no
    * duplicates, and the messages of a key or of a chosen partition keep their order. A callback of
-   * the future should not block, because it holds up those of its batch.
+   * the future should not block, because it holds up those of other messages.
    *
    * <p>A program handles a failure by waiting for the future, or with a callback that receives
    * errors. An unhandled failure fails the job or commit of the handler on whose thread the message
@@ -91,22 +89,15 @@ public final class MqClient implements AutoCloseable {
 
   /**
    * Stores a message once for its idempotency key, even if another process repeats the call within
-   * five minutes (groups.idempotency_window). This blocks, and each call is a request of its own,
-   * so {@link #send} is several times faster.
+   * the topic's idempotency.window.ms, by default five minutes. This blocks for at most the
+   * client's timeout. Concurrent calls share requests and the buffer with {@link #send}, and may be
+   * stored in any order.
    */
   public Stored sendOnce(String idempotencyKey, String topic, Message message) {
-    var writes = List.of(new Write(topic, message));
     return Outgoing.around(
-        sendHook, writes, shown -> produceOnce(idempotencyKey, topic, shown.get(0).message()));
-  }
-
-  private Stored produceOnce(String idempotencyKey, String topic, Message message) {
-    var request = ProduceOnceRequest.newBuilder().setIdempotencyKey(idempotencyKey).setTopic(topic);
-    request.addRecords(message.record).addPartitions(message.chosenPartition);
-    var response = brokers.call(ProducerServiceGrpc.getProduceOnceMethod(), request.build());
-    return new Stored(
-        List.of(new Position(topic, response.getPartitions(0), response.getOffsets(0))),
-        response.getIsRepeat());
+        sendHook,
+        List.of(new Write(topic, message)),
+        shown -> new KeyedCall(producer, idempotencyKey, topic, shown.get(0).message()).run());
   }
 
   /** Begins a call that takes effect completely or not at all. */

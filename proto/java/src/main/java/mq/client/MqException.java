@@ -147,6 +147,10 @@ public final class MqException extends RuntimeException {
     return new MqException("CANCELLED", "the thread was interrupted", Kind.PERMANENT);
   }
 
+  static MqException timedOut(String problem) {
+    return new MqException("DEADLINE_EXCEEDED", problem, Kind.TRANSIENT);
+  }
+
   static MqException unconfirmed(String problem) {
     return new MqException("UNAVAILABLE", problem, Kind.TRANSIENT).withOutcome(true);
   }

@@ -14,21 +14,23 @@ import java.util.concurrent.TimeUnit;
 
 /**
  * Holds the records of send until they are settled. Each waits in its topic until its partition is
- * known, and then in that partition's lane.
+ * known, and then in that partition's lane. Keyed calls share the buffer and the senders.
  *
- * <p>The producer's monitor guards its topics and lanes. It is not held during requests or the
- * program's callbacks.
+ * <p>The producer's monitor guards its topics, lanes, keyed calls and senders. It is not held
+ * during requests or the program's callbacks.
  */
 final class Producer {
   /** The memory of a buffered record besides its data. */
   private static final int RECORD_OVERHEAD_BYTES = 400;
 
+  /** Limits the threads that describe topics and request producer ids. */
   private static final int REQUESTS_IN_FLIGHT_MAX = 64;
 
   final Brokers brokers;
   final int deliveryTimeoutMs;
   final Map<String, Topic> topics = new HashMap<>();
 
+  private final Map<Broker, Sender> senders = new HashMap<>();
   private final Ledger ledger;
   private final SendHook hook;
   private final int bufferBytes;
@@ -45,6 +47,7 @@ final class Producer {
 
   static final class Queued {
     final Message message;
+    final int encodedBytes;
     final int sizeBytes;
     long deadline;
     Send send;
@@ -52,7 +55,8 @@ final class Producer {
 
     Queued(Message message) {
       this.message = message;
-      sizeBytes = RECORD_OVERHEAD_BYTES + message.record.getSerializedSize();
+      encodedBytes = message.record.getSerializedSize();
+      sizeBytes = RECORD_OVERHEAD_BYTES + encodedBytes;
     }
 
     boolean isKeyless() {
@@ -69,6 +73,7 @@ final class Producer {
     room = new Semaphore(bufferBytes, true);
     requests.setCorePoolSize(REQUESTS_IN_FLIGHT_MAX);
     Brokers.endIdleThreads(requests);
+    brokers.all.forEach(broker -> senders.put(broker, new Sender(this, broker)));
   }
 
   CompletableFuture<Position> send(String topic, Message message) {
@@ -89,18 +94,10 @@ final class Producer {
   }
 
   private CompletableFuture<Position> enqueue(String topic, Queued entry, Outgoing outgoing) {
-    try {
-      // A handler that has been interrupted can still send its results, unless that would block.
-      if (room.hasQueuedThreads() || !room.tryAcquire(share(entry))) {
-        room.acquire(share(entry));
-      }
-    } catch (InterruptedException error) {
-      throw MqException.interrupted();
-    }
-
+    takeRoom(entry.encodedBytes, Long.MAX_VALUE);
     synchronized (this) {
       if (isClosed) {
-        room.release(share(entry));
+        releaseRoom(entry.encodedBytes);
         throw MqException.closed();
       }
       entry.deadline = Brokers.now() + deliveryTimeoutMs;
@@ -114,7 +111,34 @@ final class Producer {
     isClosed = true;
   }
 
-  /** Runs one attempt. A pause holds no thread. */
+  /** Waits until the buffer has room for a record of this encoded size. */
+  void takeRoom(int encodedBytes, long timeoutMs) {
+    int share = share(encodedBytes);
+    // A handler that has been interrupted can still send its results, unless that would block.
+    if (!room.hasQueuedThreads() && room.tryAcquire(share)) {
+      return;
+    }
+
+    try {
+      if (!room.tryAcquire(share, timeoutMs, TimeUnit.MILLISECONDS)) {
+        throw MqException.timedOut(
+            "unconfirmed messages have filled the buffer of " + bufferBytes + " bytes");
+      }
+    } catch (InterruptedException error) {
+      throw MqException.interrupted();
+    }
+  }
+
+  void releaseRoom(int encodedBytes) {
+    room.release(share(encodedBytes));
+  }
+
+  /** Returns the sender for an item's next attempt. */
+  Sender senderFor(Retry retry) {
+    return senders.get(retry.choose());
+  }
+
+  /** Runs one attempt of a blocking request. A pause holds no thread. */
   void schedule(Runnable attempt, long pauseMs) {
     if (pauseMs == 0) {
       requests.execute(attempt);
@@ -123,22 +147,24 @@ final class Producer {
     }
   }
 
-  /** Leaves out the records that have timed out while their batch was being retried. */
-  void stored(List<Queued> batch, Position first) {
+  /**
+   * Returns the task that completes the futures. It leaves out the records that have timed out
+   * while their batch was being retried.
+   */
+  Runnable stored(List<Queued> batch, Position first) {
     var sends = new Send[batch.size()];
     for (int index = 0; index < sends.length; index++) {
       sends[index] = settle(batch.get(index)) ? batch.get(index).send : null;
     }
 
-    brokers.threads.execute(
-        () -> {
-          for (int index = 0; index < sends.length; index++) {
-            if (sends[index] != null) {
-              sends[index].stored(
-                  new Position(first.topic(), first.partition(), first.offset() + index));
-            }
-          }
-        });
+    return () -> {
+      for (int index = 0; index < sends.length; index++) {
+        if (sends[index] != null) {
+          sends[index].stored(
+              new Position(first.topic(), first.partition(), first.offset() + index));
+        }
+      }
+    };
   }
 
   void fail(String topic, Collection<Queued> entries, MqException error) {
@@ -147,6 +173,9 @@ final class Producer {
       if (settle(entry)) {
         sends.add(entry.send);
       }
+    }
+    if (sends.isEmpty()) {
+      return;
     }
 
     brokers.threads.execute(
@@ -174,14 +203,14 @@ final class Producer {
       return false;
     }
     entry.isSettled = true;
-    room.release(share(entry));
+    releaseRoom(entry.encodedBytes);
     return true;
   }
 
   /**
    * Returns a record's part of the buffer. A record that is larger than the buffer takes all of it.
    */
-  private int share(Queued entry) {
-    return Math.min(entry.sizeBytes, bufferBytes);
+  private int share(int encodedBytes) {
+    return Math.min(RECORD_OVERHEAD_BYTES + encodedBytes, bufferBytes);
   }
 }

@@ -1,9 +1,6 @@
 package mq.client;
 
-import io.grpc.Attributes;
 import io.grpc.Channel;
-import io.grpc.ClientCall;
-import io.grpc.ClientStreamTracer;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
@@ -14,7 +11,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 
 /**
- * Chooses the broker and the pause for each attempt of one request or stream.
+ * Chooses the broker and the pause for each attempt of one request, stream, lane or keyed call.
  *
  * <p>It moves on after every transient error, since the broker may be cut off from its peers. The
  * client's other requests follow only if the broker was silent or another one has succeeded. One
@@ -48,11 +45,10 @@ final class Retry {
   }
 
   <Q, R> R attempt(MethodDescriptor<Q, R> method, Q request, long remainingMs) {
-    long limitMs = Math.max(Math.min(timeoutMs, remainingMs), PAUSE_MIN_MS);
+    long limitMs = limitMs(remainingMs);
     return attempt(
         broker ->
-            new Attempt<R>(broker)
-                .run(broker.calls(), method, request, brokers.headers(), limitMs));
+            new Unary<R>(broker).run(broker.calls(), method, request, brokers.headers(), limitMs));
   }
 
   private <R> R attempt(Function<Broker, R> call) {
@@ -67,17 +63,22 @@ final class Retry {
 
   /** Attempts a request that the broker may hold, and that must therefore not block sends. */
   <Q, R> R longPoll(MethodDescriptor<Q, R> method, Q request) {
-    long limitMs = Math.max(timeoutMs, PAUSE_MIN_MS);
+    long limitMs = limitMs(Long.MAX_VALUE);
     return attempt(
         broker -> {
           Broker.Connection connection = broker.reserve();
           try {
-            return new Attempt<R>(broker)
+            return new Unary<R>(broker)
                 .run(connection.channel, method, request, brokers.headers(), limitMs);
           } finally {
             connection.release();
           }
         });
+  }
+
+  /** Returns how long the next attempt may take. */
+  synchronized long limitMs(long remainingMs) {
+    return Math.max(Math.min(timeoutMs, remainingMs), PAUSE_MIN_MS);
   }
 
   synchronized Broker choose() {
@@ -139,15 +140,13 @@ final class Retry {
     }
   }
 
-  /** One unary call, which notes whether it ever had a connection. */
-  private static final class Attempt<R> extends ClientCall.Listener<R> {
-    private final Broker broker;
+  /** An attempt for whose only response the calling thread waits. */
+  private static final class Unary<R> extends Attempt<R> {
     private final CompletableFuture<R> result = new CompletableFuture<>();
-    private volatile boolean wasSent;
     private R response;
 
-    Attempt(Broker broker) {
-      this.broker = broker;
+    Unary(Broker broker) {
+      super(broker);
     }
 
     <Q> R run(
@@ -156,26 +155,13 @@ final class Retry {
         Q request,
         Metadata headers,
         long timeoutMs) {
-      var tracer =
-          new ClientStreamTracer() {
-            @Override
-            public void streamCreated(Attributes attributes, Metadata ignored) {
-              wasSent = true;
-            }
-          };
-      var options = Brokers.tracedBy(tracer).withDeadlineAfter(timeoutMs, TimeUnit.MILLISECONDS);
-      ClientCall<Q, R> call = Brokers.newCall(channel, method, options);
-      call.start(this, headers);
-      call.request(1);
-      call.sendMessage(request);
-      call.halfClose();
-
+      start(channel, method, request, headers, timeoutMs);
       try {
         return result.get();
       } catch (ExecutionException error) {
         throw (MqException) error.getCause();
       } catch (InterruptedException error) {
-        call.cancel("the thread was interrupted", null);
+        cancel("the thread was interrupted");
         throw MqException.interrupted().withOutcome(true);
       }
     }
@@ -190,7 +176,7 @@ final class Retry {
       if (response != null) {
         result.complete(response);
       } else {
-        result.completeExceptionally(MqException.of(broker.address, status, trailers, wasSent));
+        result.completeExceptionally(errorOf(status, trailers));
       }
     }
   }
