@@ -10,6 +10,8 @@ import { onAbort, pause } from "./signals.js";
 export const PAUSE_MIN_MS = 20;
 /** A worker's session outlives its stream by 10 s, in which every broker should be tried. */
 export const PAUSE_MAX_MS = 500;
+/** The share by which a pause is lengthened at random, at most. */
+const JITTER_MAX = 0.25;
 /** The longest pause that a broker may ask for. */
 const RETRY_AFTER_MAX_MS = 5_000;
 /** Finds a broker that hangs. It doubles each time that it passes, for slow networks. */
@@ -110,6 +112,25 @@ export class Retry {
     this.#timeoutMs = Math.min(FIRST_ATTEMPT_TIMEOUT_MS, brokers.settings.timeoutMs / 2, timeoutMaxMs);
   }
 
+  /** The timeout of the next attempt. */
+  get timeoutMs(): number {
+    return this.#timeoutMs;
+  }
+
+  get longestPauseMs(): number {
+    return this.pauseMs * (1 + JITTER_MAX);
+  }
+
+  /** Continues from the same state, for items that have shared their attempts so far. */
+  copy(): Retry {
+    const copy = new Retry(this.brokers, { isLongCall: this.#isLongCall });
+    copy.pauseMs = this.pauseMs;
+    copy.#index = this.#index;
+    copy.#hasFailed = this.#hasFailed;
+    copy.#timeoutMs = this.#timeoutMs;
+    return copy;
+  }
+
   /** Returns the error instead of throwing it. */
   attempt<Request, Response>(
     method: Method<Request, Response>,
@@ -166,9 +187,21 @@ export class Retry {
   choose(): Lease {
     // A connection that is opened after the client's end would never be closed.
     if (this.brokers.isClosed) throw closedError();
-    if (!this.#hasFailed) this.#index = this.brokers.preferred;
-    const connections = this.brokers.connections[this.#index];
+    const connections = this.brokers.connections[this.chooseIndex()];
     return this.#isLongCall ? connections.leaseForLongCall() : connections.leaseForShortCall();
+  }
+
+  /** The index of the broker for the next attempt. */
+  chooseIndex(): number {
+    if (!this.#hasFailed) this.#index = this.brokers.preferred;
+    return this.#index;
+  }
+
+  /** Moves on if the next attempt was meant for this broker, which is silent. Returns true in that case. */
+  leave(brokerIndex: number): boolean {
+    if (this.#index !== brokerIndex) return false;
+    this.#advance(true);
+    return true;
   }
 
   succeeded(): void {
@@ -182,9 +215,7 @@ export class Retry {
     if (this.brokers.isClosed) return closedError().withOutcome(error.outcomeUnknown);
     if (!error.transient) return error;
 
-    const next = (this.#index + 1) % this.brokers.connections.length;
-    if (error.isSilence && this.brokers.preferred === this.#index) this.brokers.preferred = next;
-    this.#index = next;
+    this.#advance(error.isSilence);
     this.#hasFailed = true;
 
     this.pauseMs = Math.min(Math.max(2 * this.pauseMs, PAUSE_MIN_MS), PAUSE_MAX_MS);
@@ -196,6 +227,12 @@ export class Retry {
 
   /** Pauses before the next attempt. The signal only ends the pause. */
   async wait(signal?: AbortSignal): Promise<void> {
-    if (this.pauseMs > 0) await pause(this.pauseMs * (1 + Math.random() / 4), signal);
+    if (this.pauseMs > 0) await pause(this.pauseMs * (1 + Math.random() * JITTER_MAX), signal);
+  }
+
+  #advance(wasSilent: boolean): void {
+    const next = (this.#index + 1) % this.brokers.connections.length;
+    if (wasSilent && this.brokers.preferred === this.#index) this.brokers.preferred = next;
+    this.#index = next;
   }
 }

@@ -7,13 +7,15 @@ import { closedError, MqError } from "./errors.js";
 import { AdminServiceService, CreateTopicRequest } from "./generated/mq/v1/admin_service.js";
 import { ConfigureQueueRequest, QueueServiceService } from "./generated/mq/v1/queue_service.js";
 import { callSendHook } from "./hooks.js";
-import { type AtomicOptions, type Stored, sendAtomic, sendOnce } from "./keyed.js";
+import { type AtomicOptions, type Stored, sendAtomic } from "./keyed.js";
 import { queued } from "./lane.js";
 import { Ledger } from "./ledger.js";
+import { KeyedCall, KeyedCalls } from "./once.js";
 import { type ClientOptions, complete, text, wholeNumber } from "./options.js";
 import { type BatchHandler, processBatches } from "./process.js";
 import { openReader, type ReadOptions } from "./reader.js";
 import {
+  type Outgoing,
   type OutgoingRecord,
   outgoing,
   type Position,
@@ -23,6 +25,7 @@ import {
   type Write,
 } from "./records.js";
 import { type Settler, settleBoth } from "./send.js";
+import { Sender } from "./sender.js";
 import { Topic } from "./topic.js";
 import type { JobHandler, WorkOptions } from "./work.js";
 import { Worker } from "./worker.js";
@@ -39,6 +42,8 @@ export interface TopicOptions {
 export class Client {
   readonly #brokers: Brokers;
   readonly #buffer: SendBuffer;
+  readonly #sender: Sender;
+  readonly #keyedCalls: KeyedCalls;
   readonly #ledger = new Ledger((problem) => this.#brokers.warn(problem));
   readonly #topics = new Map<string, Topic>();
   #isClosing = false;
@@ -47,14 +52,17 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     this.#brokers = new Brokers(complete(options));
     this.#buffer = new SendBuffer(this.#brokers.settings.bufferBytes);
+    this.#sender = new Sender(this.#brokers);
+    this.#keyedCalls = new KeyedCalls(this.#sender);
   }
 
   /**
    * Stores a record, and resolves when it is durable.
    *
-   * Concurrent sends share requests, without waiting for others to join. Retries store no duplicates, and the records of a key
-   * or of a chosen partition keep their order. While the unconfirmed records fill `bufferBytes`, a send rejects with
-   * `RESOURCE_EXHAUSTED`, so a loop that does not await its sends should await `waitForRoom` before each.
+   * Concurrent sends to all topics and partitions share requests, without waiting for others to join. Retries store no
+   * duplicates, and the records of a key or of a chosen partition keep their order. While the unconfirmed records fill
+   * `bufferBytes`, a send rejects with `RESOURCE_EXHAUSTED`, so a loop that does not await its sends should await `waitForRoom`
+   * before each.
    */
   send(topic: string, record: OutgoingRecord, options: SendOptions = {}): Promise<Position> {
     const send = this.#ledger.add<Position>();
@@ -63,11 +71,10 @@ export class Client {
       if (this.#isClosing) throw closedError();
       const converted = outgoing(record, options);
       const name = text("the topic", topic);
-      const { hooks, deliveryTimeoutMs } = this.#brokers.settings;
-      const hooked = hooks.send && callSendHook(hooks.send, { ...options, topic, record }, converted, this.#brokers.warn);
+      const hooked = this.#callSendHook(topic, record, options, converted);
       if (hooked !== undefined) settler = settleBoth(hooked, send);
 
-      const entry = queued(converted, settler, deliveryTimeoutMs);
+      const entry = queued(converted, settler, this.#brokers.settings.deliveryTimeoutMs);
       entry.send = this.#buffer.admit(settler, entry.sizeBytes);
       this.#topic(name).add(entry);
     } catch (error) {
@@ -91,8 +98,9 @@ export class Client {
   }
 
   /**
-   * Stores a record once for its idempotency key, even if another process repeats the call within five minutes
-   * (`groups.idempotency_window`). Each call is a request of its own, so `send` is several times faster.
+   * Stores a record once for its idempotency key, even if another process repeats the call within the topic's
+   * `idempotency.window.ms`, by default five minutes. Concurrent calls share requests and `bufferBytes` with `send`, but are
+   * stored in any order. The signal ends the wait, and the record may then have been stored.
    */
   sendOnce(
     idempotencyKey: string,
@@ -100,7 +108,24 @@ export class Client {
     record: OutgoingRecord,
     options: SendOptions & { signal?: AbortSignal } = {},
   ): Promise<Stored> {
-    return this.#ledger.track(() => sendOnce(this.#brokers, idempotencyKey, { ...options, topic, record }, options.signal));
+    const send = this.#ledger.add<Stored>();
+    let settler: Settler<Stored> = send;
+    try {
+      const converted = outgoing(record, options);
+      const name = text("the topic", topic);
+      const key = text("the idempotency key", idempotencyKey);
+      const hooked = this.#callSendHook(topic, record, options, converted);
+      if (hooked !== undefined) {
+        settler = settleBoth<Stored>({ resolve: ({ positions }) => hooked.resolve(positions[0]), reject: hooked.reject }, send);
+      }
+
+      options.signal?.throwIfAborted();
+      const call = new KeyedCall(this.#keyedCalls, key, name, converted);
+      call.start(this.#buffer.admit(settler, call.sizeBytes), options.signal);
+    } catch (error) {
+      settler.reject(error);
+    }
+    return send.promise;
   }
 
   /** Stores records in several topics and commits a group's offsets, all or nothing. */
@@ -186,10 +211,15 @@ export class Client {
     }
   }
 
+  #callSendHook(topic: string, record: OutgoingRecord, options: SendOptions, converted: Outgoing): Settler<Position> | undefined {
+    const hook = this.#brokers.settings.hooks.send;
+    return hook && callSendHook(hook, { ...options, topic, record }, converted, this.#brokers.warn);
+  }
+
   #topic(name: string): Topic {
     let topic = this.#topics.get(name);
     if (topic === undefined) {
-      topic = new Topic(this.#brokers, name, () => this.#topics.delete(name));
+      topic = new Topic(this.#brokers, this.#sender, name, () => this.#topics.delete(name));
       this.#topics.set(name, topic);
     }
     return topic;

@@ -73,6 +73,11 @@ export class MqError extends Error {
   withOutcome(outcomeUnknown: boolean): MqError {
     return new MqError(this.reason, this.#problem, { ...this.#details, outcomeUnknown });
   }
+
+  /** @internal A copy for the items that are left when a request fails after its first response. */
+  afterResponse(): MqError {
+    return new MqError(this.reason, this.#problem, { ...this.#details, outcomeUnknown: true, isSilence: false });
+  }
 }
 
 export function closedError(): MqError {

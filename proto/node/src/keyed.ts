@@ -1,13 +1,8 @@
-/** The calls with an idempotency key. */
+/** The atomic call, and the result of the calls with an idempotency key. */
 
 import { randomUUID } from "node:crypto";
 import type { Brokers } from "./brokers.js";
-import {
-  ProduceAtomicRequest,
-  ProduceOnceRequest,
-  type ProduceOnceResponse,
-  ProducerServiceService,
-} from "./generated/mq/v1/producer_service.js";
+import { ProduceAtomicRequest, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
 import { GroupOffsets } from "./generated/mq/v1/record.js";
 import { callSendHook } from "./hooks.js";
 import { text } from "./options.js";
@@ -31,47 +26,12 @@ export interface AtomicOptions {
   signal?: AbortSignal;
 }
 
-export function sendOnce(brokers: Brokers, key: string, write: Write, signal: AbortSignal | undefined): Promise<Stored> {
-  return store(brokers, [write], ([{ message, partition }]) => {
-    const request = ProduceOnceRequest.create({
-      idempotencyKey: text("the idempotency key", key),
-      topic: write.topic,
-      records: [message],
-      partitions: [partition],
-    });
-    return brokers.call(ProducerServiceService.produceOnce, request, signal);
-  });
-}
-
-export function sendAtomic(
+/** Makes the call inside the send hook. */
+export async function sendAtomic(
   brokers: Brokers,
   writes: readonly Write[],
   options: AtomicOptions,
   memberCommit?: GroupOffsets,
-): Promise<Stored> {
-  return store(brokers, writes, (records) => {
-    const request = ProduceAtomicRequest.create({ idempotencyKey: options.idempotencyKey ?? randomUUID(), commit: memberCommit });
-    if (options.commit !== undefined) {
-      const offsets = options.commit.nextOffsets.map((next) => ({ topicPartition: next, nextOffset: next.offset }));
-      request.commit = GroupOffsets.create({ group: options.commit.group, offsets });
-    }
-
-    for (const [index, { message, partition }] of records.entries()) {
-      const { topic } = writes[index];
-      if (request.writes.at(-1)?.topic !== topic) request.writes.push({ topic, records: [], partitions: [] });
-      const run = request.writes[request.writes.length - 1];
-      run.records.push(message);
-      run.partitions.push(partition);
-    }
-    return brokers.call(ProducerServiceService.produceAtomic, request, options.signal);
-  });
-}
-
-/** Makes a call with the converted records, inside the send hook. */
-async function store(
-  brokers: Brokers,
-  writes: readonly Write[],
-  call: (records: Outgoing[]) => Promise<ProduceOnceResponse>,
 ): Promise<Stored> {
   const topics = writes.map(({ topic }) => text("the topic", topic));
   const records = writes.map((write) => outgoing(write.record, write));
@@ -80,7 +40,8 @@ async function store(
     for (const [index, write] of writes.entries()) {
       hooked.push(callSendHook(brokers.settings.hooks.send, write, records[index], brokers.warn));
     }
-    const { partitions, offsets, isRepeat } = await call(records);
+    const request = atomicRequest(topics, records, options, memberCommit);
+    const { partitions, offsets, isRepeat } = await brokers.call(ProducerServiceService.produceAtomic, request, options.signal);
 
     const positions = topics.map((topic, index) => ({ topic, partition: partitions[index], offset: offsets[index] }));
     for (const [index, position] of positions.entries()) hooked[index]?.resolve(position);
@@ -89,4 +50,26 @@ async function store(
     for (const settler of hooked) settler?.reject(error);
     throw error;
   }
+}
+
+function atomicRequest(
+  topics: string[],
+  records: Outgoing[],
+  options: AtomicOptions,
+  memberCommit?: GroupOffsets,
+): ProduceAtomicRequest {
+  const request = ProduceAtomicRequest.create({ idempotencyKey: options.idempotencyKey ?? randomUUID(), commit: memberCommit });
+  if (options.commit !== undefined) {
+    const offsets = options.commit.nextOffsets.map((next) => ({ topicPartition: next, nextOffset: next.offset }));
+    request.commit = GroupOffsets.create({ group: options.commit.group, offsets });
+  }
+
+  for (const [index, { message, partition }] of records.entries()) {
+    const topic = topics[index];
+    if (request.writes.at(-1)?.topic !== topic) request.writes.push({ topic, records: [], partitions: [] });
+    const run = request.writes[request.writes.length - 1];
+    run.records.push(message);
+    run.partitions.push(partition);
+  }
+  return request;
 }

@@ -1,27 +1,23 @@
 /**
- * Sends the records of one partition. A lane has one request in flight, and what arrives meanwhile forms the next batch.
+ * Forms the batches of one partition. A lane has one batch in flight, and what arrives meanwhile forms the next batch.
  *
- * A request carries a producer id, an epoch and a sequence, by which the partition recognises a retry. A batch is in doubt once
+ * A batch carries a producer id, an epoch and a sequence, by which the partition recognises a retry. A batch is in doubt once
  * an attempt may have stored it, and must then be repeated unchanged. Any other batch starts a new epoch after a failure.
  */
 
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Brokers, PAUSE_MIN_MS, Retry } from "./brokers.js";
 import { detached } from "./context.js";
-import { withSharedWriter } from "./encoding.js";
 import { MqError } from "./errors.js";
 import type { Topic as Description } from "./generated/mq/v1/admin_service.js";
-import { ProduceRequest, type ProducerIdentity, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
-import { ANY_PARTITION, type Outgoing, type Position } from "./records.js";
+import { ProduceRequest, type ProduceResponse, type ProducerIdentity } from "./generated/mq/v1/producer_service.js";
+import { ANY_PARTITION, type Outgoing, type Position, recordSizeBytes, required } from "./records.js";
+import { ITEM_OVERHEAD_BYTES, type Item, type SharedRequest } from "./request.js";
 import type { Settler } from "./send.js";
-
-const PRODUCE = withSharedWriter(ProducerServiceService.produce, ProduceRequest);
+import type { Sender, Source } from "./sender.js";
 
 const BATCH_COUNT_MAX = 10_000;
 /** Below the default of max.message.bytes. */
 const BATCH_BYTES_MAX = 900_000;
-/** At least what a record or a header takes in a batch besides its data. */
-const OVERHEAD_BYTES = 40;
 const EPOCH_MAX = 2 ** 15 - 1;
 /** How long a partition may fail before its records without a key go elsewhere. An election is shorter. */
 const DIVERT_AFTER_MS = 3_000;
@@ -36,6 +32,7 @@ export interface Queued extends Outgoing {
 /** What a lane needs of its topic. */
 export interface Router {
   readonly brokers: Brokers;
+  readonly sender: Sender;
   readonly name: string;
   readonly id: string;
   readonly hasAvailablePartition: boolean;
@@ -49,9 +46,7 @@ export interface Router {
 }
 
 export function queued({ message, partition }: Outgoing, send: Settler<Position>, timeoutMs: number): Queued {
-  let sizeBytes = OVERHEAD_BYTES + (message.key?.length ?? 0) + (message.value?.length ?? 0);
-  for (const { key, value } of message.headers) sizeBytes += OVERHEAD_BYTES + key.length + (value?.length ?? 0);
-  return { message, partition, sizeBytes, deadline: performance.now() + timeoutMs, send };
+  return { message, partition, sizeBytes: recordSizeBytes(message), deadline: performance.now() + timeoutMs, send };
 }
 
 export function isKeyless(entry: Queued): boolean {
@@ -73,14 +68,20 @@ export function expire(entries: Queued[], last: MqError): Queued[] {
   return entries.filter((entry) => entry.send !== undefined);
 }
 
-export class Lane {
+export class Lane implements Source, Item<ProduceResponse> {
+  /** Begins anew whenever the lane has been idle. */
+  retry: Retry;
   #queue: Queued[] = [];
   #inDoubt: Queued[] | undefined;
+  /** The records of the attempt in progress. */
+  #batch: Queued[] = [];
+  #attemptBegan = 0;
+  /** True from the first record until all are settled. The lane is then ready, in a request, or recovering. */
   #isRunning = false;
   /** Shrinks when a batch is refused, until the record that causes it fails alone. */
   #countMax = BATCH_COUNT_MAX;
   #failingSince: number | undefined;
-  /** That of the next request, or undefined if the lane needs a producer id other than `#lastId`. */
+  /** That of the next batch, or undefined if the lane needs a producer id other than `#lastId`. */
   #identity: ProducerIdentity | undefined;
   #lastId = 0n;
   /** The id that the topic had when the partition last stored a batch of the lane. */
@@ -91,75 +92,135 @@ export class Lane {
     readonly partition: number,
   ) {
     this.#topicId = topic.id;
+    this.retry = this.#newRetry();
   }
 
   add(entry: Queued): void {
     this.#queue.push(entry);
-    if (!this.#isRunning) void detached(() => this.#run());
+    if (!this.#isRunning) this.#proceed();
   }
 
-  async #run(): Promise<void> {
-    this.#isRunning = true;
-    const { brokers } = this.topic;
-    const retry = new Retry(brokers, { timeoutMaxMs: brokers.settings.deliveryTimeoutMs });
-    while (this.#inDoubt !== undefined || this.#queue.length > 0) {
-      // The sends of one turn of the event loop count as concurrent, among them those that the last batch has resumed.
-      await nextTurn();
-      const batch = this.#inDoubt ?? this.#takeBatch();
-      const began = performance.now();
-      const result = await this.#attempt(retry, batch);
-      if (!(result instanceof MqError)) {
-        this.#stored(batch, result);
-        continue;
-      }
-
-      const error = this.#inDoubt !== undefined && result.isStaleProducer ? await this.#checkForPromotion(retry, result) : result;
-      this.#failed(batch, error, began);
-      if (error.transient || error.isStaleProducer) retry.pauseMs = Math.max(retry.pauseMs, PAUSE_MIN_MS);
-      await retry.wait();
+  fill(request: SharedRequest): boolean {
+    // `noteSilence` can have failed the records, or have used up the producer id's epochs.
+    if (this.#isEmpty || this.#identity === undefined) {
+      this.#proceed();
+      return false;
     }
-    this.#failingSince = undefined;
-    this.#isRunning = false;
+    const batch = this.#takeBatch(request);
+    if (batch.length === 0) return true;
+
+    this.#batch = batch;
+    this.#attemptBegan = performance.now();
+    const message = ProduceRequest.create({ topic: this.topic.name, partition: this.partition, producer: this.#identity });
+    message.records = batch.map((entry) => entry.message);
+    request.addBatch(message, this);
+    return false;
   }
 
-  #takeBatch(): Queued[] {
-    let count = 0;
-    for (let sizeBytes = 0; count < Math.min(this.#queue.length, this.#countMax); count++) {
-      sizeBytes += this.#queue[count].sizeBytes;
-      if (sizeBytes > BATCH_BYTES_MAX && count > 0) break;
-    }
-    return this.#queue.splice(0, count);
+  noteSilence(error: MqError): void {
+    this.#queue = expire(this.#queue, error);
+    if (this.#inDoubt === undefined || expire(this.#inDoubt, error.withOutcome(true)).length > 0) return;
+
+    this.#inDoubt = undefined;
+    this.#beginEpoch(error);
   }
 
-  /** Returns the offset of the first record. */
-  async #attempt(retry: Retry, batch: Queued[]): Promise<bigint | MqError> {
-    if (this.#identity === undefined) {
-      const producerId = await this.topic.producerIdAfter(retry, this.#lastId);
-      if (producerId instanceof MqError) return producerId;
-      this.#identity = { producerId, producerEpoch: 0, baseSequence: 0 };
-      this.#lastId = producerId;
-    }
-
-    const request = ProduceRequest.create({ topic: this.topic.name, partition: this.partition, producer: this.#identity });
-    request.records = batch.map((entry) => entry.message);
-    const response = await retry.attempt(PRODUCE, request);
-    if (response instanceof MqError) return response;
-    this.#identity.baseSequence = (this.#identity.baseSequence + batch.length) % 2 ** 31;
-    return response.partitions[0].baseOffset;
-  }
-
-  #stored(batch: Queued[], firstOffset: bigint): void {
+  succeeded(response: ProduceResponse): void {
+    const batch = this.#endAttempt();
+    const identity = required(this.#identity);
+    identity.baseSequence = (identity.baseSequence + batch.length) % 2 ** 31;
+    this.retry.succeeded();
     this.#inDoubt = undefined;
     this.#failingSince = undefined;
     this.#topicId = this.topic.id;
     this.#countMax = Math.min(Math.ceil(this.#countMax * 1.25), BATCH_COUNT_MAX);
     this.topic.noteAttempt(this.partition, true);
 
-    let offset = firstOffset;
+    let offset = response.partitions[0].baseOffset;
     for (const entry of batch) {
       entry.send?.resolve({ topic: this.topic.name, partition: this.partition, offset });
       offset++;
     }
+    this.#proceed();
+  }
+
+  failed(error: MqError): void {
+    void this.#recover(this.#endAttempt(), this.retry.failed(error));
+  }
+
+  returned(error: MqError): void {
+    const batch = this.#endAttempt();
+    if (this.#inDoubt === undefined) {
+      this.#queue = batch.concat(this.#queue);
+      this.#beginEpoch(error);
+    }
+    this.#proceed();
+  }
+
+  get #isEmpty(): boolean {
+    return this.#inDoubt === undefined && this.#queue.length === 0;
+  }
+
+  #newRetry(): Retry {
+    const { brokers } = this.topic;
+    return new Retry(brokers, { timeoutMaxMs: brokers.settings.deliveryTimeoutMs });
+  }
+
+  #endAttempt(): Queued[] {
+    const batch = this.#batch;
+    this.#batch = [];
+    return batch;
+  }
+
+  /** Prepares the next attempt, or lets the lane become idle. */
+  #proceed(): void {
+    this.#isRunning = !this.#isEmpty;
+    if (!this.#isRunning) {
+      this.#failingSince = undefined;
+      this.retry = this.#newRetry();
+    } else if (this.#identity === undefined) {
+      void detached(() => this.#identify());
+    } else {
+      this.topic.sender.offer(this);
+    }
+  }
+
+  async #identify(): Promise<void> {
+    this.#attemptBegan = performance.now();
+    const producerId = await this.topic.producerIdAfter(this.retry, this.#lastId);
+    if (producerId instanceof MqError) return this.#recover(this.#queue.splice(0, this.#countMax), producerId);
+
+    this.#identity = { producerId, producerEpoch: 0, baseSequence: 0 };
+    this.#lastId = producerId;
+    this.#proceed();
+  }
+
+  /** Returns the records for which the request has room. A batch in doubt cannot be cut. */
+  #takeBatch(request: SharedRequest): Queued[] {
+    const envelopeBytes = ITEM_OVERHEAD_BYTES + this.topic.name.length;
+    if (this.#inDoubt !== undefined) {
+      const sizeBytes = this.#inDoubt.reduce((sum, entry) => sum + entry.sizeBytes, envelopeBytes);
+      return request.reserve(sizeBytes) ? this.#inDoubt : [];
+    }
+
+    let count = 0;
+    for (let batchBytes = 0; count < Math.min(this.#queue.length, this.#countMax); count++) {
+      const { sizeBytes } = this.#queue[count];
+      batchBytes += sizeBytes;
+      if (batchBytes > BATCH_BYTES_MAX && count > 0) break;
+      if (!request.reserve(count === 0 ? envelopeBytes + sizeBytes : sizeBytes)) break;
+    }
+    return this.#queue.splice(0, count);
+  }
+
+  async #recover(batch: Queued[], failure: MqError): Promise<void> {
+    const { retry } = this;
+    const error = this.#inDoubt !== undefined && failure.isStaleProducer ? await this.#checkForPromotion(retry, failure) : failure;
+    this.#handleFailure(batch, error);
+
+    if (error.transient || error.isStaleProducer) retry.pauseMs = Math.max(retry.pauseMs, PAUSE_MIN_MS);
+    await retry.wait();
+    this.#proceed();
   }
 
   /** Ends the doubt if the topic has a new id. A promoted standby does not know the batch's sequence. */
@@ -173,7 +234,7 @@ export class Lane {
     return refused;
   }
 
-  #failed(batch: Queued[], error: MqError, began: number): void {
+  #handleFailure(batch: Queued[], error: MqError): void {
     if (error.outcomeUnknown) this.#inDoubt = batch;
     const isRepeatable = error.transient || error.isStaleProducer;
     const isDivisible = batch.length > 1 && error.mayBeTooLarge;
@@ -190,7 +251,7 @@ export class Lane {
 
     if (this.#inDoubt === undefined) this.#beginEpoch(error);
     if (isRepeatable) this.#queue = expire(this.#queue, error.withOutcome(false));
-    if (error.transient) this.#divertKeyless(began);
+    if (error.transient) this.#divertKeyless();
     else if (!isDivisible) this.topic.refreshAt = 0;
   }
 
@@ -202,9 +263,9 @@ export class Lane {
   }
 
   /** Takes a failing partition out of the rotation, and in time moves its waiting records that can go anywhere. */
-  #divertKeyless(attemptBegan: number): void {
+  #divertKeyless(): void {
     this.topic.noteAttempt(this.partition, false);
-    this.#failingSince ??= attemptBegan;
+    this.#failingSince ??= this.#attemptBegan;
     if (performance.now() - this.#failingSince < DIVERT_AFTER_MS) return;
 
     this.topic.refreshIfDue();

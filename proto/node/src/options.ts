@@ -28,7 +28,7 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** How long each record of `send` is retried. The default is 2 minutes, and the maximum 10. */
   deliveryTimeoutMs?: number;
-  /** Limits the memory of unconfirmed records. `send` rejects while the buffer is full. The default is 32 MiB. */
+  /** Limits the memory of unconfirmed records. `send` and `sendOnce` reject while it is full. The default is 32 MiB. */
   bufferBytes?: number;
   /** Reports reconnections and failed jobs. The default is `console`. */
   logger?: Logger;

@@ -60,6 +60,9 @@ export type Start = "earliest" | "latest" | bigint | Date;
 /** Lets the key choose. */
 export const ANY_PARTITION = -1;
 
+/** At least what a record or a header takes in a batch besides its data. */
+const OVERHEAD_BYTES = 40;
+
 export interface Outgoing {
   message: Message;
   partition: number;
@@ -75,12 +78,20 @@ export function outgoing(record: OutgoingRecord, options: SendOptions): Outgoing
 
   const headers = headerList(record.headers).map(({ key, value }) => header(key, value));
   const message = { key: bytes("the key", record.key), value: bytes("the value", record.value), headers, timestamp, offset: 0n };
+  // A Date that became invalid later would fail the encoding of a request that other records share.
+  if (timestamp !== undefined) message.timestamp = new Date(timestamp);
   const { delayMs, ttlMs, priority } = options;
   if (delayMs !== undefined) setHeader(message, "mq-deliver-at", String(Date.now() + headerNumber("delayMs", delayMs)));
   if (ttlMs !== undefined) setHeader(message, "mq-ttl-ms", String(headerNumber("ttlMs", ttlMs)));
   if (priority !== undefined) setHeader(message, "mq-priority", String(headerNumber("priority", priority)));
 
   return { message, partition: options.partition === undefined ? ANY_PARTITION : wholeNumber("partition", options.partition) };
+}
+
+export function recordSizeBytes(message: Message): number {
+  let sizeBytes = OVERHEAD_BYTES + (message.key?.length ?? 0) + (message.value?.length ?? 0);
+  for (const { key, value } of message.headers) sizeBytes += OVERHEAD_BYTES + key.length + (value?.length ?? 0);
+  return sizeBytes;
 }
 
 function headerNumber(name: string, value: number): number {

@@ -7,6 +7,7 @@ import { AdminServiceService, type Topic as Description } from "./generated/mq/v
 import { InitProducerRequest, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
 import { expire, fail, isKeyless, Lane, type Queued, type Router } from "./lane.js";
 import { ANY_PARTITION, required } from "./records.js";
+import type { Sender } from "./sender.js";
 
 /** How long a topic's description is trusted while no request fails. */
 const REFRESH_INTERVAL_MS = 10_000;
@@ -30,6 +31,7 @@ export class Topic implements Router {
   /** `forget` is called if the topic could not be described, and holds nothing. */
   constructor(
     readonly brokers: Brokers,
+    readonly sender: Sender,
     readonly name: string,
     readonly forget: () => void,
   ) {}

@@ -1,0 +1,233 @@
+// How the Node.js client shares requests. Scripted brokers show each request, and fail in ways that a real one rarely does.
+const assert = require("node:assert/strict");
+const { EventEmitter, once } = require("node:events");
+const { dirname, join } = require("node:path");
+const { test } = require("node:test");
+const { promisify } = require("node:util");
+const { Metadata, Server, ServerCredentials, status } = require("@grpc/grpc-js");
+const { Client } = require("mq-client");
+const { Broker } = require("mq-client/testing");
+const { AdminServiceService, DescribeTopicResponse } = require("mq-client/v1/admin_service");
+const { ErrorReason } = require("mq-client/v1/error");
+const { ProduceManyRequest, ProduceManyResponse, ProducerServiceService } = require("mq-client/v1/producer_service");
+const { Window } = require(join(dirname(require.resolve("mq-client")), "window.js"));
+
+const PARTITION_COUNT = 48;
+const KIB = 1024;
+const EMPTY = { value: "" };
+const LIMIT = { timeout: 300_000 };
+const NO_LEADER = { reason: ErrorReason.ERROR_REASON_NO_LEADER, retriable: true };
+const FORBIDDEN = { reason: ErrorReason.ERROR_REASON_FORBIDDEN };
+const HANG = Symbol("no outcome");
+
+const times = (count, make) => Array.from({ length: count }, (_, index) => make(index));
+
+/** Sends one response. `errorOf` returns an item's error, HANG, or nothing for a success. */
+function respond(stream, errorOf = () => undefined) {
+  const outcomes = (items, response) =>
+    items.map((item, index) => ({ index, error: errorOf(item), response })).filter(({ error }) => error !== HANG);
+  const batches = outcomes(stream.request.batches, { partitions: [{ baseOffset: 0n }] });
+  const calls = outcomes(stream.request.calls, { partitions: [0], offsets: [0n] });
+
+  stream.write(ProduceManyResponse.create({ batches, calls }));
+  if (batches.length + calls.length === stream.request.batches.length + stream.request.calls.length) stream.end();
+}
+
+function refuse(stream, reason) {
+  const metadata = new Metadata();
+  metadata.set("mq-reason", reason);
+  stream.emit("error", { code: status.FAILED_PRECONDITION, details: "as scripted", metadata });
+}
+
+/** Starts a broker whose `serve` gets each ProduceMany call. It emits "request" afterwards. */
+async function scriptedBroker(context) {
+  const broker = Object.assign(new EventEmitter(), { requests: [], serve: respond });
+  const partitions = times(PARTITION_COUNT, () => ({ leaderId: 1, replicas: [{ inSync: true }] }));
+  const server = new Server();
+  server.addService(AdminServiceService, {
+    describeTopic: (_, reply) => reply(null, DescribeTopicResponse.create({ topic: { partitions } })),
+  });
+  server.addService(ProducerServiceService, {
+    initProducer: (_, reply) => reply(null, { producerId: 1n, producerEpoch: 0 }),
+    produceMany: (stream) => {
+      broker.requests.push(stream.request);
+      broker.serve(stream);
+      broker.emit("request");
+    },
+  });
+
+  const port = await promisify(server.bindAsync).call(server, "127.0.0.1:0", ServerCredentials.createInsecure());
+  broker.address = `127.0.0.1:${port}`;
+  context.after(() => server.forceShutdown());
+  return broker;
+}
+
+function connect(context, brokers, options = {}) {
+  const client = new Client({ brokers: brokers.map(({ address }) => address), timeoutMs: 60_000, ...options });
+  context.after(() => client.close());
+  return client;
+}
+
+test("the sends and keyed calls of one turn share a request", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  const client = connect(context, [broker]);
+  await Promise.all(["a", "b"].map((topic) => client.send(topic, EMPTY)));
+  broker.requests.length = 0;
+
+  const sends = times(4 * PARTITION_COUNT, (number) => client.send("a", EMPTY, { partition: number % PARTITION_COUNT }));
+  await Promise.all([...sends, client.send("b", EMPTY), ...times(100, (number) => client.sendOnce(`k${number}`, "c", EMPTY))]);
+  const counts = broker.requests.map(({ batches, calls }) => [batches.length, calls.length]);
+  assert.deepEqual(counts, [[PARTITION_COUNT + 1, 100]]);
+});
+
+test("a request has at most 16,384 items, however large the window", () => {
+  const { SharedRequest } = require(join(dirname(require.resolve("mq-client")), "request.js"));
+  const request = new SharedRequest(undefined, 0, new Window());
+  while (request.reserve(1)) request.addCall({}, {});
+  assert.equal(request.itemCount, 16_384);
+});
+
+test("an item's error concerns only that item, which is retried at the next broker", LIMIT, async (context) => {
+  const [first, second] = [await scriptedBroker(context), await scriptedBroker(context)];
+  const errors = { moved: NO_LEADER, secret: FORBIDDEN };
+  first.serve = (stream) => respond(stream, ({ idempotencyKey }) => errors[idempotencyKey]);
+  const client = connect(context, [first, second]);
+
+  const [stored, moved, secret] = ["stored", "moved", "secret"].map((key) => client.sendOnce(key, "t", EMPTY));
+  await Promise.all([stored, moved, assert.rejects(secret, { reason: "FORBIDDEN", outcomeUnknown: false })]);
+  const keys = second.requests.flatMap(({ calls }) => calls.map(({ idempotencyKey }) => idempotencyKey));
+  assert.deepEqual(keys, ["moved"]);
+});
+
+test("after a broken request, only the batches without an outcome are repeated, unchanged", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  const client = connect(context, [broker]);
+  let broken;
+  broker.serve = (stream) => {
+    broken = stream;
+    respond(stream, ({ partition }) => (partition === 1 ? HANG : undefined));
+  };
+
+  const [stored, inDoubt] = [0, 1].map((partition) => client.send("t", EMPTY, { partition }));
+  await stored;
+  const behind = client.send("t", EMPTY, { partition: 1 });
+  broker.serve = respond;
+  broken.emit("error", { code: status.UNAVAILABLE });
+  await Promise.all([inDoubt, behind]);
+
+  const [original, repeat, next] = broker.requests.map(({ batches }) => batches);
+  assert.deepEqual(repeat, [original[1]]);
+  assert.deepEqual(next[0].producer, { ...original[1].producer, baseSequence: 1 });
+});
+
+test("a refusal has a known outcome only before the first response", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  const client = connect(context, [broker]);
+  broker.serve = (stream) => refuse(stream, "UNAUTHENTICATED");
+  await assert.rejects(client.sendOnce("a", "t", EMPTY), { reason: "UNAUTHENTICATED", outcomeUnknown: false });
+
+  broker.serve = (stream) => {
+    respond(stream, () => HANG);
+    refuse(stream, "UNAUTHENTICATED");
+  };
+  await assert.rejects(client.sendOnce("b", "t", EMPTY), { reason: "UNAUTHENTICATED", outcomeUnknown: true });
+});
+
+test("keyed calls that hang do not use up the connection's streams", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  const client = connect(context, [broker]);
+  const open = new Set();
+  let openCountMax = 0;
+  broker.serve = (stream) => {
+    open.add(stream);
+    stream.on("cancelled", () => open.delete(stream));
+    openCountMax = Math.max(openCountMax, open.size);
+    respond(stream, ({ topic }) => (topic === "down" ? HANG : undefined));
+  };
+
+  const hanging = [];
+  for (let number = 0; number < 200; number++) {
+    hanging.push(client.sendOnce(`k${number}`, "down", EMPTY));
+    await Promise.all([client.send("up", EMPTY), client.sendOnce(`k${number}`, "up", EMPTY)]);
+  }
+  assert.ok(openCountMax < 128, `${openCountMax} requests were open`);
+
+  broker.serve = respond;
+  for (const stream of open) stream.end();
+  await Promise.all(hanging);
+});
+
+test("batches are cut to the window, and lanes take turns", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  const client = connect(context, [broker]);
+  const value = Buffer.alloc(10 * KIB);
+
+  await Promise.all(times(1_000, (number) => client.send("t", { value }, { partition: number % 4 })));
+  const firstBytes = ProduceManyRequest.encode(broker.requests[0]).finish().length;
+  assert.ok(firstBytes > 200 * KIB && firstBytes <= 256 * KIB, `the first request has ${firstBytes} bytes`);
+  const partitions = broker.requests.flatMap(({ batches }) => batches.map(({ partition }) => partition));
+  assert.deepEqual(partitions.slice(0, 4).sort(), [0, 1, 2, 3]);
+});
+
+test("the window follows the time until the first response", () => {
+  const window = new Window();
+  const after = (count, ...receipt) => {
+    times(count, () => window.noteReceipt(...receipt));
+    return window.room.sizeBytes;
+  };
+  assert.equal(after(1, 256 * KIB, false, 10), 256 * KIB);
+  assert.equal(after(1, 10 * KIB, true, 10), 256 * KIB);
+  assert.equal(after(1, 256 * KIB, true, 1_000), 256 * KIB);
+  assert.equal(after(1, 256 * KIB, true, 10), 512 * KIB);
+  assert.equal(after(10, 4_000_000, true, 10), 4_000_000);
+  assert.equal(after(1, KIB, false, 3_000), 2048 * KIB);
+  assert.equal(after(10, KIB, false, 3_000), 16 * KIB);
+
+  window.occupy(KIB);
+  assert.deepEqual(window.room, { sizeBytes: 15 * KIB, isAlone: false });
+  window.occupy(KIB);
+  assert.equal(window.room.sizeBytes, 0);
+});
+
+test("a keyed call ends at its signal or its timeout, and frees its share of the buffer", LIMIT, async (context) => {
+  const broker = await scriptedBroker(context);
+  broker.serve = (stream) => respond(stream, () => HANG);
+  const client = connect(context, [broker], { bufferBytes: 1 });
+  const stopping = new AbortController();
+
+  const aborted = client.sendOnce("a", "t", EMPTY, { signal: stopping.signal });
+  await assert.rejects(client.sendOnce("b", "t", EMPTY), { reason: "RESOURCE_EXHAUSTED", outcomeUnknown: false });
+  if (broker.requests.length === 0) await once(broker, "request");
+  stopping.abort(new Error("enough"));
+  await assert.rejects(aborted, /enough/);
+  await assert.rejects(client.sendOnce("c", "t", EMPTY, { signal: stopping.signal }), /enough/);
+
+  const impatient = connect(context, [broker], { timeoutMs: 300 });
+  await assert.rejects(impatient.sendOnce("d", "t", EMPTY), { reason: "DEADLINE_EXCEEDED", outcomeUnknown: true });
+  broker.serve = respond;
+  await client.sendOnce("e", "t", EMPTY);
+  await client.close();
+  await assert.rejects(client.sendOnce("f", "t", EMPTY), { reason: "CLOSED", outcomeUnknown: false });
+});
+
+test("under a low limit for requests, only an oversized record fails", LIMIT, async (context) => {
+  const broker = await Broker.start({ "limits.request_bytes_max": "64KiB" });
+  const client = connect(context, [broker]);
+  context.after(() => broker.close());
+  await client.createTopic("t", { partitions: 4 });
+  const [value, large] = [Buffer.alloc(5 * KIB), { value: Buffer.alloc(100 * KIB) }];
+  const tooLarge = { reason: "BATCH_TOO_LARGE", outcomeUnknown: false };
+
+  const sends = times(100, (number) => client.send("t", { value }, { partition: number % 2 }));
+  const refused = [client.send("t", large, { partition: 0 }), client.sendOnce("large", "t", large)];
+  const calls = times(100, (number) => client.sendOnce(`k${number}`, "t", { value }, { partition: 2 }));
+  await Promise.all([...sends, ...calls, ...refused.map((send) => assert.rejects(send, tooLarge))]);
+
+  const sendOffsets = (await Promise.all(sends)).map(({ offset }) => Number(offset));
+  const callOffsets = (await Promise.all(calls)).map(({ positions }) => Number(positions[0].offset));
+  assert.deepEqual(
+    sendOffsets,
+    times(100, (number) => number >> 1),
+  );
+  assert.deepEqual(new Set(callOffsets), new Set(times(100, Number)));
+});
