@@ -18,8 +18,8 @@ import (
 	mqv1 "mq/v1"
 )
 
-// windowBytes is the size of the HTTP/2 flow-control windows.
-const windowBytes = 4 << 20
+// flowControlBytes is the size of the HTTP/2 flow-control windows.
+const flowControlBytes = 4 << 20
 
 // A Client is a connection to a cluster. It uses one broker at a time, and turns to the next when that one fails. It is safe
 // for concurrent use.
@@ -69,8 +69,8 @@ func dialOptions(config Config) []grpc.DialOption {
 		grpc.WithTransportCredentials(security),
 		grpc.WithNoProxy(),
 		// With adaptive windows, gRPC would answer most responses with a ping.
-		grpc.WithStaticStreamWindowSize(windowBytes),
-		grpc.WithStaticConnWindowSize(windowBytes),
+		grpc.WithStaticStreamWindowSize(flowControlBytes),
+		grpc.WithStaticConnWindowSize(flowControlBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 5 * time.Second}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),

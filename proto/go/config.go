@@ -48,7 +48,8 @@ type Config struct {
 	Timeout time.Duration
 	// DeliveryTimeout limits how long each record of Send is retried. The default is 2 minutes, and the maximum 10.
 	DeliveryTimeout time.Duration
-	// BufferBytes limits the memory of unconfirmed records. Send blocks while the buffer is full. The default is 32 MiB.
+	// BufferBytes limits the memory of unconfirmed records. Send and SendOnce block while the buffer is full. The default is
+	// 32 MiB.
 	BufferBytes int64
 
 	// SendHook and HandlerHook run around each send and each handler, for tracing or metrics. The module mq/mqotel has both for

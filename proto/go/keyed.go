@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"unicode/utf8"
 
 	mqv1 "mq/v1"
 )
@@ -33,32 +34,38 @@ type Atomic struct {
 	NextOffsets []Position
 }
 
-// SendOnce stores a record once for its idempotency key, even if another process repeats the call within five minutes
-// (groups.idempotency_window). Each call is a request of its own, so [Client.Send] is several times faster.
+// SendOnce stores a record once for its idempotency key, even if another process repeats the call within the topic's
+// idempotency window, by default five minutes. A record without a key goes to the partition that the idempotency key selects.
+//
+// Concurrent calls share requests and the buffer with [Client.Send], and are stored in any order. A call is retried for up to
+// Config.Timeout. Unlike a record of Send, it is given up when ctx ends or the client is closed.
 func (c *Client) SendOnce(ctx context.Context, idempotencyKey, topic string, record Record, options ...SendOption) (Stored, error) {
-	writes, onOutcome := c.beforeWrites(ctx, []Write{{topic, record, options}})
-	stored, err := c.produceOnce(ctx, idempotencyKey, writes[0])
-	onOutcome(stored, err)
-	return stored, err.asError()
-}
-
-func (c *Client) produceOnce(ctx context.Context, idempotencyKey string, write Write) (Stored, *Error) {
-	message, err := newOutgoing(write.Topic, write.Record, write.Options)
+	record, onOutcome := c.beforeSend(ctx, topic, record)
+	position, isRepeat, err := c.produceOnce(ctx, idempotencyKey, Write{topic, record, options})
+	if onOutcome != nil {
+		onOutcome(position, err.asError())
+	}
 	if err != nil {
 		return Stored{}, err
 	}
+	return Stored{[]Position{position}, isRepeat}, nil
+}
 
-	request := &mqv1.ProduceOnceRequest{
-		IdempotencyKey: idempotencyKey,
-		Topic:          write.Topic,
-		Records:        []*mqv1.Record{message.record},
-		Partitions:     []int32{message.partition},
+func (c *Client) produceOnce(ctx context.Context, idempotencyKey string, write Write) (_ Position, isRepeat bool, _ *Error) {
+	// Text that protobuf cannot encode would fail the other items of the request too.
+	if !utf8.ValidString(idempotencyKey) {
+		return Position{}, false, invalid("the idempotency key %q is not UTF-8", idempotencyKey)
 	}
-	var response mqv1.ProduceOnceResponse
-	if err := c.call(ctx, mqv1.ProducerService_ProduceOnce_FullMethodName, request, &response); err != nil {
-		return Stored{}, err
+	message, err := newOutgoing(write.Topic, write.Record, write.Options)
+	if err != nil {
+		return Position{}, false, err
 	}
-	return Stored{[]Position{{write.Topic, int(response.Partitions[0]), response.Offsets[0]}}, response.IsRepeat}, nil
+
+	call := c.producer.newKeyedCall(idempotencyKey, write.Topic, message)
+	if err := call.run(ctx); err != nil {
+		return Position{}, false, err
+	}
+	return Position{write.Topic, int(call.response.Partitions[0]), call.response.Offsets[0]}, call.response.IsRepeat, nil
 }
 
 // SendAtomic stores records in several topics and commits a group's offsets, all or nothing.

@@ -2,7 +2,6 @@ package mq
 
 import (
 	"math"
-	"runtime"
 	"slices"
 	"time"
 
@@ -17,21 +16,26 @@ const (
 	divertAfter = 3 * time.Second
 )
 
-// A lane sends the records of one partition. It has one request in flight, and what arrives meanwhile forms the next batch.
+// A lane has the records of one partition. It has one batch in flight, and what arrives meanwhile forms the next.
 //
-// A request carries a producer id, an epoch and a sequence, by which the partition recognises a retry. A batch is in doubt once
+// A running lane belongs either to an outbox, or to a goroutine that gets a producer id or pauses after a failure.
+//
+// A batch carries a producer id, an epoch and a sequence, by which the partition recognises a retry. A batch is in doubt once
 // an attempt may have stored it, and must then be repeated unchanged. Any other batch starts a new epoch after a failure.
 type lane struct {
 	topic     *topic
 	partition int32
 	queue     []*queued
-	inDoubt   []*queued
+	// batch has the records of the present attempt, or those that are in doubt. It is nil if the next batch is still to be cut.
+	batch     []*queued
+	isInDoubt bool
 	isRunning bool
+	retry     retry
 	// maxCount shrinks when a batch is refused, until the record that causes it fails alone.
 	maxCount     int
 	failingSince time.Time
 
-	// identity is that of the next request, or nil if the lane needs a producer id other than lastID.
+	// identity is that of the next batch, or nil if the lane needs a producer id other than lastID.
 	identity *mqv1.ProducerIdentity
 	lastID   int64
 	// topicID is the id that the topic had when the partition last stored a batch of the lane.
@@ -42,142 +46,184 @@ func (l *lane) add(entry *queued) {
 	l.queue = append(l.queue, entry)
 	if !l.isRunning {
 		l.isRunning = true
-		go l.run()
+		client := l.topic.producer.client
+		l.retry = retry{client: client, timeout: min(client.firstTimeout(), client.config.DeliveryTimeout)}
+		l.advance()
 	}
 }
 
-func (l *lane) run() {
-	client := l.topic.producer.client
-	retry := client.newRetry()
-	retry.timeout = min(retry.timeout, client.config.DeliveryTimeout)
-
-	for batch := l.nextBatch(); batch != nil; batch = l.nextBatch() {
-		began := time.Now()
-		offset, err := l.attempt(retry, batch)
-		if err == nil {
-			l.stored(batch, offset)
-			// The callers that were just resumed often send again. Letting them run first makes fewer and larger batches.
-			runtime.Gosched()
-			continue
-		}
-
-		if l.inDoubt != nil && err.isStaleProducer() {
-			err = l.checkForPromotion(retry, err)
-		}
-		l.failed(batch, err, began)
-		if err.isStaleProducer() {
-			retry.pause = max(retry.pause, minPause)
-		}
-		retry.wait(client.lifetime)
-	}
-}
-
-// nextBatch returns nil when the lane has become idle.
-func (l *lane) nextBatch() []*queued {
-	l.topic.producer.mu.Lock()
-	defer l.topic.producer.mu.Unlock()
-
-	if l.inDoubt != nil {
-		return l.inDoubt
-	}
-	if len(l.queue) == 0 {
+// advance begins the next attempt, or makes the lane idle. The caller holds the producer's mutex.
+func (l *lane) advance() {
+	switch {
+	case l.batch == nil && len(l.queue) == 0:
 		l.queue = nil
 		l.isRunning = false
 		l.failingSince = time.Time{}
-		return nil
+	case l.identity == nil:
+		go l.identify()
+	default:
+		l.topic.producer.submit(l, &l.retry)
 	}
+}
+
+func (l *lane) identify() {
+	began := time.Now()
+	identity, err := l.topic.newIdentity(&l.retry, l.lastID)
+	if err != nil {
+		l.backOff(err, began)
+		return
+	}
+
+	l.topic.producer.mu.Lock()
+	defer l.topic.producer.mu.Unlock()
+	l.identity = identity
+	l.lastID = identity.ProducerId
+	l.advance()
+}
+
+func (l *lane) overheadBytes() int64 { return int64(itemOverheadBytes + len(l.topic.name)) }
+
+func (l *lane) minBytes() int64 {
+	if l.isInDoubt {
+		return l.batchBytes()
+	}
+	return l.overheadBytes() + l.queue[0].wireBytes
+}
+
+func (l *lane) batchBytes() int64 {
+	sizeBytes := l.overheadBytes()
+	for _, entry := range l.batch {
+		sizeBytes += entry.wireBytes
+	}
+	return sizeBytes
+}
+
+func (l *lane) join(request *request, roomBytes int64) {
+	if !l.isInDoubt && l.cut(roomBytes-l.overheadBytes()) {
+		request.isCut = true
+	}
+	request.lanes = append(request.lanes, l)
+	request.sizeBytes += l.batchBytes()
+	request.timeout = max(request.timeout, l.retry.timeout)
+}
+
+// cut moves at least one record from the queue to the batch. It returns true if more room would have made the batch larger.
+func (l *lane) cut(roomBytes int64) (lacksRoom bool) {
 	if l.topicID == "" {
 		l.topicID = l.topic.id
 	}
 
 	count := 0
-	for sizeBytes := int64(0); count < min(len(l.queue), l.maxCount); count++ {
-		if sizeBytes += l.queue[count].sizeBytes; sizeBytes > maxBatchBytes && count > 0 {
+	sizeBytes := int64(0)
+	for _, entry := range l.queue[:min(len(l.queue), l.maxCount)] {
+		sizeBytes += entry.sizeBytes
+		roomBytes -= entry.wireBytes
+		if count > 0 && (sizeBytes > maxBatchBytes || roomBytes < 0) {
+			lacksRoom = sizeBytes <= maxBatchBytes
 			break
 		}
+		count++
 	}
-	batch := slices.Clone(l.queue[:count])
+
+	l.batch = slices.Clone(l.queue[:count])
 	clear(l.queue[:count])
 	l.queue = l.queue[count:]
-	return batch
+	return lacksRoom
 }
 
-// attempt returns the offset of the first record.
-func (l *lane) attempt(retry *retry, batch []*queued) (int64, *Error) {
-	producer := l.topic.producer
-	if producer.requests.Acquire(producer.client.lifetime, 1) != nil {
-		return 0, closedError()
+func (l *lane) message(requestTimeout time.Duration) *mqv1.ProduceRequest {
+	message := &mqv1.ProduceRequest{Topic: l.topic.name, Partition: &l.partition, Producer: l.identity}
+	// Another item's longer timeout must not keep these records beyond their delivery timeout.
+	if l.retry.timeout < requestTimeout {
+		message.TimeoutMs = int32(max(l.retry.timeout.Milliseconds(), 1))
 	}
-	defer producer.requests.Release(1)
-
-	if l.identity == nil {
-		identity, err := l.topic.newIdentity(retry, l.lastID)
-		if err != nil {
-			return 0, err
-		}
-		l.identity = identity
-		l.lastID = identity.ProducerId
+	message.Records = make([]*mqv1.Record, len(l.batch))
+	for index, entry := range l.batch {
+		message.Records[index] = entry.record
 	}
-
-	request := &mqv1.ProduceRequest{Topic: l.topic.name, Partition: &l.partition, Producer: l.identity}
-	request.Records = make([]*mqv1.Record, len(batch))
-	for index, entry := range batch {
-		request.Records[index] = entry.record
-	}
-	var response mqv1.ProduceResponse
-	if err := retry.attempt(producer.client.lifetime, mqv1.ProducerService_Produce_FullMethodName, request, &response); err != nil {
-		return 0, err
-	}
-	return response.Partitions[0].BaseOffset, nil
+	return message
 }
 
-func (l *lane) stored(batch []*queued, offset int64) {
-	producer := l.topic.producer
-	producer.mu.Lock()
-	defer producer.mu.Unlock()
+// putBack keeps the epoch, because the broker has refused the request without reading the batch.
+func (l *lane) putBack() {
+	if !l.isInDoubt {
+		l.queue = append(l.batch, l.queue...)
+		l.batch = nil
+	}
+}
 
-	l.identity.BaseSequence = (l.identity.BaseSequence + int32(len(batch))) & math.MaxInt32
-	l.inDoubt = nil
+// stored gets the offset of the batch's first record. The caller holds the producer's mutex.
+func (l *lane) stored(offset int64) {
+	l.retry.succeeded()
+	l.identity.BaseSequence = (l.identity.BaseSequence + int32(len(l.batch))) & math.MaxInt32
 	l.failingSince = time.Time{}
 	l.topicID = l.topic.id
 	l.maxCount = min(l.maxCount+l.maxCount/4+1, maxBatchCount)
 	l.topic.noteAttempt(l.partition, true)
-	for index, entry := range batch {
-		producer.settle(entry, Position{l.topic.name, int(l.partition), offset + int64(index)}, nil)
+	for index, entry := range l.batch {
+		l.topic.producer.settle(entry, Position{l.topic.name, int(l.partition), offset + int64(index)}, nil)
 	}
+
+	l.batch = nil
+	l.isInDoubt = false
+	l.advance()
+}
+
+func (l *lane) fail(err *Error, broker int32, began time.Time) {
+	go l.backOff(l.retry.failedAt(broker, err), began)
+}
+
+// backOff handles a failed attempt, and begins the next one after a pause.
+func (l *lane) backOff(err *Error, began time.Time) {
+	producer := l.topic.producer
+	if l.isInDoubt && err.isStaleProducer() {
+		err = l.checkForPromotion(err)
+	}
+	l.failed(err, began)
+	if err.isStaleProducer() {
+		l.retry.pause = max(l.retry.pause, minPause)
+	}
+	l.retry.wait(producer.client.lifetime)
+
+	producer.mu.Lock()
+	defer producer.mu.Unlock()
+	l.advance()
 }
 
 // checkForPromotion ends the doubt if the topic has a new id. A promoted standby does not know the batch's sequence.
-func (l *lane) checkForPromotion(retry *retry, refused *Error) *Error {
-	description, err := l.topic.describe(retry)
+func (l *lane) checkForPromotion(refused *Error) *Error {
+	description, err := l.topic.describe(&l.retry)
 	if err != nil {
 		return err
 	}
 	if string(description.TopicId) != l.topicID {
 		logger := l.topic.producer.client.config.Logger
 		logger.Warn("mq: the topic has a new id; records are sent again, and may be stored twice", "topic", l.topic.name)
-		l.inDoubt = nil
+		l.isInDoubt = false
 	}
 	return refused
 }
 
-func (l *lane) failed(batch []*queued, err *Error, began time.Time) {
+func (l *lane) failed(err *Error, began time.Time) {
 	producer := l.topic.producer
 	producer.mu.Lock()
 	defer producer.mu.Unlock()
 
-	if err.OutcomeUnknown {
-		l.inDoubt = batch
+	// A failure before the lane had joined a request counts for the batch that it would have sent.
+	if l.batch == nil {
+		l.cut(math.MaxInt64)
 	}
+	batch := l.batch
+	l.isInDoubt = l.isInDoubt || err.OutcomeUnknown
 	isDivisible := len(batch) > 1 && err.mayBeTooMuch()
 	switch {
-	case l.inDoubt != nil && err.Transient:
+	case l.isInDoubt && err.Transient:
 		if len(producer.expire(l.topic.name, batch, err.withOutcome(true))) == 0 {
-			l.inDoubt = nil
+			l.isInDoubt = false
 		}
-	case l.inDoubt != nil:
+	case l.isInDoubt:
 		producer.fail(l.topic.name, batch, err.withOutcome(true))
-		l.inDoubt = nil
+		l.isInDoubt = false
 	case err.Transient || err.isStaleProducer():
 		l.queue = append(batch, l.queue...)
 	case isDivisible:
@@ -187,8 +233,13 @@ func (l *lane) failed(batch []*queued, err *Error, began time.Time) {
 		producer.fail(l.topic.name, batch, err)
 	}
 
-	if l.inDoubt == nil {
+	if !l.isInDoubt {
+		l.batch = nil
 		l.beginEpoch(err)
+	}
+	if err.Reason == ErrClosed {
+		producer.fail(l.topic.name, l.queue, err.withOutcome(false))
+		l.queue = nil
 	}
 	if err.Transient || err.isStaleProducer() {
 		l.queue = producer.expire(l.topic.name, l.queue, err.withOutcome(false))

@@ -3,15 +3,10 @@ package mq
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
-)
-
-const (
-	// recordOverheadBytes is the memory of a buffered record besides its data.
-	recordOverheadBytes = 400
-	maxRequestsInFlight = 256
 )
 
 // Send stores a record, and returns when it is durable.
@@ -32,24 +27,30 @@ func (c *Client) SendAsync(ctx context.Context, topic string, record Record, opt
 }
 
 // A producer holds the records of Send until they are settled. Each waits in its topic until its partition is known, and then
-// in that partition's lane.
+// in that partition's lane. Outboxes send the batches of the lanes, together with the calls of SendOnce.
 type producer struct {
-	client   *Client
-	room     *semaphore.Weighted
-	requests *semaphore.Weighted
+	client *Client
+	room   *semaphore.Weighted
 	// unsettled counts the records of all owners, for Close.
 	unsettled sync.WaitGroup
+	// arrivalsCount counts the records and the attempts of keyed calls so far.
+	arrivalsCount atomic.Int64
 
-	// mu guards the fields below, and the topics with their lanes and records. It is not held during requests.
-	mu       sync.Mutex
-	topics   map[string]*topic
+	// mu guards the fields below, with the lanes and records that they hold. It is not held during requests.
+	mu     sync.Mutex
+	topics map[string]*topic
+	// outboxes has an element for each broker. They share the window, which describes the client's link.
+	outboxes []*outbox
+	window   window
+	expiry   expiry
 	isClosed bool
 }
 
 type queued struct {
 	outgoing
-	sizeBytes int64
-	deadline  time.Time
+	// sizeBytes is the record's memory, and wireBytes its part of a request.
+	sizeBytes, wireBytes int64
+	deadline             time.Time
 	// pending is nil once the record is settled.
 	pending *Pending
 	// onOutcome is the result of the send hook, or nil.
@@ -57,12 +58,16 @@ type queued struct {
 }
 
 func newProducer(client *Client) *producer {
-	return &producer{
-		client:   client,
-		room:     semaphore.NewWeighted(client.config.BufferBytes),
-		requests: semaphore.NewWeighted(maxRequestsInFlight),
-		topics:   map[string]*topic{},
+	p := &producer{
+		client: client,
+		room:   semaphore.NewWeighted(client.config.BufferBytes),
+		topics: map[string]*topic{},
+		window: window{sizeBytes: firstWindowBytes},
 	}
+	for broker := range client.config.Brokers {
+		p.outboxes = append(p.outboxes, &outbox{producer: p, broker: int32(broker)})
+	}
+	return p
 }
 
 func (p *producer) enqueue(ctx context.Context, name string, record Record, options []SendOption, isObserved bool) *Pending {
@@ -88,24 +93,22 @@ func (p *producer) enqueue(ctx context.Context, name string, record Record, opti
 
 // admit waits for room in the buffer, and passes the record to its topic.
 func (p *producer) admit(ctx context.Context, name string, entry *queued) *Error {
-	entry.sizeBytes = int64(recordOverheadBytes + len(entry.record.Key) + len(entry.record.Value))
-	for _, header := range entry.record.Headers {
-		entry.sizeBytes += int64(len(header.Key) + len(header.Value))
-	}
-	if p.room.Acquire(ctx, p.share(entry)) != nil {
+	entry.sizeBytes, entry.wireBytes = entry.sizes()
+	if p.room.Acquire(ctx, p.share(entry.sizeBytes)) != nil {
 		return contextError(ctx, nil)
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isClosed {
-		p.room.Release(p.share(entry))
+		p.room.Release(p.share(entry.sizeBytes))
 		return closedError()
 	}
 
 	now := time.Now()
 	entry.deadline = now.Add(p.client.config.DeliveryTimeout)
 	p.unsettled.Add(1)
+	p.arrivalsCount.Add(1)
 	if p.topics[name] == nil {
 		p.topics[name] = &topic{producer: p, name: name, lanes: map[int32]*lane{}}
 	}
@@ -114,8 +117,17 @@ func (p *producer) admit(ctx context.Context, name string, entry *queued) *Error
 }
 
 // share is a record's part of the buffer. A record that is larger than the buffer takes all of it.
-func (p *producer) share(entry *queued) int64 {
-	return min(entry.sizeBytes, p.client.config.BufferBytes)
+func (p *producer) share(sizeBytes int64) int64 {
+	return min(sizeBytes, p.client.config.BufferBytes)
+}
+
+// submit passes an item to the outbox of the broker that its retry has chosen. The retry may be nil. The caller holds mu.
+func (p *producer) submit(it item, retry *retry) {
+	if retry != nil && retry.hasFailed {
+		p.outboxes[retry.broker].add(it)
+	} else {
+		p.outboxes[p.client.preferred.Load()].add(it)
+	}
 }
 
 // close refuses further records, and waits for the others.
@@ -133,7 +145,7 @@ func (p *producer) settle(entry *queued, position Position, err *Error) {
 		return
 	}
 	entry.pending = nil
-	p.room.Release(p.share(entry))
+	p.room.Release(p.share(entry.sizeBytes))
 
 	if entry.onOutcome == nil {
 		p.complete(pending, position, err)

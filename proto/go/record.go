@@ -99,6 +99,14 @@ func WithPriority(priority int) SendOption {
 // anyPartition lets the key choose.
 const anyPartition = -1
 
+const (
+	// recordOverheadBytes is the memory of a buffered record besides its data.
+	recordOverheadBytes = 400
+	// recordEncodingBytes and headerEncodingBytes estimate the tags, lengths and timestamp that a request adds to the data.
+	recordEncodingBytes = 24
+	headerEncodingBytes = 8
+)
+
 type outgoing struct {
 	record    *mqv1.Record
 	partition int32
@@ -129,6 +137,16 @@ func newOutgoing(topic string, record Record, options []SendOption) (outgoing, *
 		}
 	}
 	return result, nil
+}
+
+// sizes estimates what the record takes in memory and in a request.
+func (o *outgoing) sizes() (memoryBytes, wireBytes int64) {
+	dataBytes := len(o.record.Key) + len(o.record.Value)
+	for _, header := range o.record.Headers {
+		dataBytes += len(header.Key) + len(header.Value)
+	}
+	encodingBytes := recordEncodingBytes + headerEncodingBytes*len(o.record.Headers)
+	return int64(dataBytes + recordOverheadBytes), int64(dataBytes + encodingBytes)
 }
 
 func (o *outgoing) setHeader(key string, number int64) *Error {

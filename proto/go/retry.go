@@ -22,7 +22,7 @@ const (
 	firstAttemptTimeout = 10 * time.Second
 )
 
-// A retry chooses the broker and the pause for each attempt of one request or stream.
+// A retry chooses the broker and the pause for each attempt of one request, stream, lane or keyed call.
 //
 // It moves on after every transient error, since the broker may be cut off from its peers. The client's other requests follow
 // only if the broker was silent or another one has succeeded. One unavailable partition therefore does not keep sending them
@@ -41,8 +41,10 @@ type retry struct {
 }
 
 func (c *Client) newRetry() *retry {
-	return &retry{client: c, timeout: min(firstAttemptTimeout, c.config.Timeout/2)}
+	return &retry{client: c, timeout: c.firstTimeout()}
 }
+
+func (c *Client) firstTimeout() time.Duration { return min(firstAttemptTimeout, c.config.Timeout/2) }
 
 // newLongRetry is for calls that a broker may hold for long.
 func (c *Client) newLongRetry() *retry {
@@ -57,25 +59,27 @@ func (c *Client) call(ctx context.Context, method string, request, response any)
 	defer cancel()
 
 	retry := c.newRetry()
-	isInDoubt := false
-	for {
-		err := retry.attempt(limited, method, request, response)
-		if err == nil {
-			return nil
-		}
+	attempt := func() *Error { return retry.attempt(limited, method, request, response) }
+	return retry.repeat(ctx, limited, attempt(), attempt)
+}
+
+// repeat continues after a first attempt with the result err. limited is the caller's ctx with the client's timeout.
+func (r *retry) repeat(ctx, limited context.Context, err *Error, attempt func() *Error) *Error {
+	for isInDoubt := false; err != nil; err = attempt() {
 		isInDoubt = isInDoubt || err.OutcomeUnknown
 		err = err.withOutcome(isInDoubt)
 
 		if !err.Transient {
 			return err
 		}
-		if !retry.wait(limited) {
+		if !r.wait(limited) || limited.Err() != nil {
 			if ctx.Err() != nil {
 				return contextError(ctx, err)
 			}
 			return err
 		}
 	}
+	return nil
 }
 
 func (r *retry) attempt(ctx context.Context, method string, request, response any) *Error {
@@ -148,20 +152,32 @@ func (r *retry) succeeded() {
 	r.pause = 0
 }
 
-// failed prepares the next attempt, and returns the error to act on.
-func (r *retry) failed(err *Error) *Error {
-	if r.client.lifetime.Err() != nil {
+// noteFailure turns the client away from a silent broker, and returns the error to act on.
+func (c *Client) noteFailure(broker int32, err *Error) *Error {
+	if c.lifetime.Err() != nil {
 		return closedError().withOutcome(err.OutcomeUnknown)
 	}
-	if !err.Transient {
+	if err.isSilence {
+		c.preferred.CompareAndSwap(broker, c.brokerAfter(broker))
+	}
+	return err
+}
+
+func (c *Client) brokerAfter(broker int32) int32 { return (broker + 1) % int32(len(c.brokers)) }
+
+// failedAt is failed for an attempt that an outbox has made.
+func (r *retry) failedAt(broker int32, err *Error) *Error {
+	r.broker = broker
+	return r.failed(err)
+}
+
+// failed prepares the next attempt, and returns the error to act on.
+func (r *retry) failed(err *Error) *Error {
+	if err = r.client.noteFailure(r.broker, err); !err.Transient {
 		return err
 	}
 
-	next := (r.broker + 1) % int32(len(r.client.brokers))
-	if err.isSilence {
-		r.client.preferred.CompareAndSwap(r.broker, next)
-	}
-	r.broker = next
+	r.broker = r.client.brokerAfter(r.broker)
 	r.hasFailed = true
 
 	r.pause = min(max(2*r.pause, minPause), maxPause)

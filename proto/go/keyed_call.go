@@ -1,0 +1,202 @@
+package mq
+
+import (
+	"context"
+	"time"
+
+	mqv1 "mq/v1"
+)
+
+// expiryPrecision is the span of the deadlines that share a timer.
+const expiryPrecision = 10 * time.Millisecond
+
+// A keyedCall is a call of SendOnce. The caller's goroutine submits each attempt to an outbox, and waits for its outcome.
+//
+// The call takes room in the producer's buffer. If the caller gives up during an attempt, the outbox still holds the record, and
+// so frees that room when the attempt ends.
+type keyedCall struct {
+	producer *producer
+	message  mqv1.ProduceOnceRequest
+	// records and partitions hold the message's slices, which saves two allocations.
+	records    [1]*mqv1.Record
+	partitions [1]int32
+	wireBytes  int64
+	shareBytes int64
+	// retry is nil until an attempt has failed.
+	retry *retry
+	// ended gets an element for each attempt that ends while the caller waits.
+	ended chan struct{}
+
+	// The producer's mutex guards the fields below during an attempt.
+	timeout     time.Duration
+	isSent      bool
+	isAbandoned bool
+	response    *mqv1.ProduceOnceResponse
+	err         *Error
+	// failedBroker is the broker of the attempt that has failed with err.
+	failedBroker int32
+}
+
+func (p *producer) newKeyedCall(idempotencyKey, topic string, message outgoing) *keyedCall {
+	c := &keyedCall{producer: p, timeout: p.client.firstTimeout(), ended: make(chan struct{}, 1)}
+	c.records[0] = message.record
+	c.partitions[0] = message.partition
+	c.message.IdempotencyKey = idempotencyKey
+	c.message.Topic = topic
+	c.message.Records = c.records[:]
+	c.message.Partitions = c.partitions[:]
+
+	memoryBytes, wireBytes := message.sizes()
+	c.wireBytes = wireBytes + int64(itemOverheadBytes+len(idempotencyKey)+len(topic))
+	c.shareBytes = p.share(memoryBytes + int64(len(idempotencyKey)))
+	return c
+}
+
+// run repeats the call as Client.call does. A first attempt that succeeds needs no context, timer or retry of its own.
+func (c *keyedCall) run(ctx context.Context) *Error {
+	deadline := time.Now().Add(c.producer.client.config.Timeout)
+	if err := c.reserve(ctx, deadline); err != nil {
+		return err
+	}
+	defer func() {
+		if !c.isAbandoned {
+			c.producer.room.Release(c.shareBytes)
+		}
+	}()
+
+	err := c.attempt(ctx, deadline)
+	if err == nil {
+		return nil
+	}
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	return c.retry.repeat(ctx, limited, err, func() *Error { return c.attempt(limited, time.Time{}) })
+}
+
+// reserve waits for room in the buffer.
+func (c *keyedCall) reserve(ctx context.Context, deadline time.Time) *Error {
+	room := c.producer.room
+	if ctx.Err() == nil && room.TryAcquire(c.shareBytes) {
+		return nil
+	}
+
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if room.Acquire(limited, c.shareBytes) == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return contextError(ctx, nil)
+	}
+	message := "the buffer of unconfirmed records has stayed full; send less, or raise BufferBytes"
+	return &Error{Reason: errDeadlineExceeded, Message: message, Transient: true}
+}
+
+// attempt gives up when ctx ends, or else at the deadline unless that is zero.
+func (c *keyedCall) attempt(ctx context.Context, deadline time.Time) *Error {
+	p := c.producer
+	var expired <-chan struct{}
+	p.mu.Lock()
+	if !deadline.IsZero() {
+		expired = p.expiry.after(deadline)
+	}
+	c.isSent = false
+	if c.retry != nil {
+		c.timeout = c.retry.timeout
+	}
+	p.arrivalsCount.Add(1)
+	p.submit(c, c.retry)
+	p.mu.Unlock()
+
+	select {
+	case <-c.ended:
+	case <-ctx.Done():
+		c.abandon()
+	case <-expired:
+		c.abandon()
+	}
+
+	if c.retry == nil && (c.isAbandoned || c.err != nil) {
+		c.retry = p.client.newRetry()
+	}
+	switch {
+	case c.isAbandoned:
+		message := "no broker has confirmed the record"
+		return &Error{Reason: errDeadlineExceeded, Message: message, Transient: true, OutcomeUnknown: c.isSent}
+	case c.err != nil:
+		return c.retry.failedAt(c.failedBroker, c.err)
+	case c.retry != nil:
+		c.retry.succeeded()
+	}
+	return nil
+}
+
+// abandon leaves the call to its outbox, unless the attempt has ended meanwhile.
+func (c *keyedCall) abandon() {
+	c.producer.mu.Lock()
+	defer c.producer.mu.Unlock()
+	select {
+	case <-c.ended:
+	default:
+		c.isAbandoned = true
+	}
+}
+
+func (c *keyedCall) minBytes() int64 { return c.wireBytes }
+
+func (c *keyedCall) join(request *request, _ int64) {
+	request.calls = append(request.calls, c)
+	request.sizeBytes += c.wireBytes
+	request.timeout = max(request.timeout, c.timeout)
+}
+
+// beginSending returns false, and ends the attempt, if the caller has given up.
+func (c *keyedCall) beginSending() bool {
+	if c.isAbandoned {
+		c.end(nil, nil)
+		return false
+	}
+	c.isSent = true
+	return true
+}
+
+func (c *keyedCall) putBack() {
+	if !c.isAbandoned {
+		c.isSent = false
+	}
+}
+
+func (c *keyedCall) stored(response *mqv1.ProduceOnceResponse) { c.end(response, nil) }
+
+func (c *keyedCall) fail(err *Error, broker int32, _ time.Time) {
+	c.failedBroker = broker
+	c.end(nil, err)
+}
+
+func (c *keyedCall) end(response *mqv1.ProduceOnceResponse, err *Error) {
+	if c.isAbandoned {
+		c.producer.room.Release(c.shareBytes)
+		return
+	}
+	c.response = response
+	c.err = err
+	c.ended <- struct{}{}
+}
+
+// An expiry lets calls with almost the same deadline share a timer.
+type expiry struct {
+	at     time.Time
+	passed chan struct{}
+}
+
+// after returns a channel that is closed soon after the deadline.
+func (e *expiry) after(deadline time.Time) <-chan struct{} {
+	// Callers reach the mutex in another order than they have read the clock, so a slightly earlier deadline shares the timer too.
+	if lateness := e.at.Sub(deadline); lateness < 0 || lateness > 2*expiryPrecision {
+		passed := make(chan struct{})
+		e.at = deadline.Add(expiryPrecision)
+		e.passed = passed
+		time.AfterFunc(time.Until(e.at), func() { close(passed) })
+	}
+	return e.passed
+}
