@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import TypeVar
@@ -180,17 +181,27 @@ class AsyncClient:
         attempts = Attempts(self._brokers, call)
         while True:
             broker = self._brokers.current
+            if (lookup := attempts.lookup()) is not None:
+                with suppress(Error):
+                    await self._attempt(lookup, broker, attempts.lookup_timeout())
             try:
-                with self._brokers.connection_for(call) as connection:
-                    method = self._brokers.method(broker, call.method, connection=connection)
-                    metadata = self._brokers.metadata() + call.headers
-                    response = await method(call.request, timeout=attempts.timeout(), metadata=metadata)
-                return call.result(response)
+                return await self._attempt(call, broker, attempts.begin())
             except asyncio.CancelledError:
-                self._brokers.leave(broker)  # the program's own timeout must not keep it at a broker that hangs
+                attempts.note_cancellation()
                 raise
-            except grpc.RpcError as status:
-                pause = attempts.pause_after(broker, of_status(broker, status))
             except Error as error:
                 pause = attempts.pause_after(broker, error)
             await asyncio.sleep(pause)
+
+    async def _attempt(self, call: _calls.Call[T], broker: str, timeout: float) -> T:
+        try:
+            with self._brokers.connection_for(call) as connection:
+                method = self._brokers.method(broker, call.method, connection=connection)
+                metadata = self._brokers.metadata() + call.headers
+                response = await method(call.request, timeout=timeout, metadata=metadata)
+        except asyncio.CancelledError:
+            self._brokers.leave(broker)  # the program's own timeout must not keep it at a broker that hangs
+            raise
+        except grpc.RpcError as status:
+            raise of_status(broker, status) from None
+        return call.result(response)

@@ -13,11 +13,12 @@ from typing import Any
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._backoff import PAUSE_MIN, Backoff
-from ._calls import Call, T
+from ._calls import Call, ProduceOnce, T
 from ._errors import TOKEN_FAILED, Error, of_status
 from ._hooks import HandlerHook, SendHook
 from ._messages import POOL, message
 from ._settings import Settings
+from ._steering import DIVERT_AFTER, Outage, Steering
 
 #: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
 TIMEOUT_MAX = 60.0
@@ -58,6 +59,7 @@ class Brokers:
         self.handler_hook = handler_hook
         self.is_closed = False
         self.current = self.addresses[0]
+        self.outages: dict[str, Outage] = {}
         self._api = api
         self._settings = settings
         self._tls = settings.credentials()
@@ -82,8 +84,11 @@ class Brokers:
         attempts = Attempts(self, call, timeout)
         while True:
             broker = self.current
+            if (lookup := attempts.lookup()) is not None:
+                with suppress(Error):
+                    self.attempt(lookup, broker, attempts.lookup_timeout())
             try:
-                return self.attempt(call, broker, attempts.timeout())
+                return self.attempt(call, broker, attempts.begin())
             except Error as error:
                 pause = attempts.pause_after(broker, error)
             time.sleep(pause)
@@ -189,23 +194,42 @@ class Attempts:
     def __init__(self, brokers: Brokers, call: Call[Any], timeout: float = math.inf) -> None:
         timeout = min(timeout, brokers.timeout)
         self._brokers = brokers
-        self._idempotency_key = call.idempotency_key
+        self._call = call
+        self._steering = Steering(brokers.outages, call) if isinstance(call, ProduceOnce) and call.is_steered else None
         self._deadline = time.monotonic() + timeout + call.wait
         self._backoff = Backoff()
         self._first_limit = self._backoff.time_limit(timeout, len(brokers.addresses)) + call.wait
         self._is_in_doubt = False
 
-    def timeout(self) -> float:
-        """How long the next attempt may take, in seconds. After a timeout, that is all the time that is left."""
+    def lookup(self) -> Call[Any] | None:
+        """The call to make once before the next attempt, if any. Its failure does not matter."""
+        return None if self._steering is None else self._steering.lookup()
+
+    def lookup_timeout(self) -> float:
+        return min(DIVERT_AFTER, (self._deadline - time.monotonic()) / 2)
+
+    def begin(self) -> float:
+        """Prepares the next attempt, and returns how many seconds it may take. After a timeout, that is all the time left."""
         limit = math.inf if self._backoff.timeouts_count else self._first_limit
+        if self._steering is not None:
+            self._steering.choose()
+            if self._steering.can_move:
+                limit = min(limit, DIVERT_AFTER)
         return max(min(limit, self._deadline - time.monotonic()), PAUSE_MIN)
+
+    def note_cancellation(self) -> None:
+        """The program's own timeout may end each call to an unavailable partition before the broker does."""
+        if self._steering is not None:
+            self._steering.suspect_outage()
 
     def pause_after(self, broker: str, error: Error) -> float:
         """How long to wait before the next attempt, in seconds. Raises the error if there is none."""
         # A refusal says nothing about the attempts before it.
         self._is_in_doubt |= error.outcome_unknown
         error.outcome_unknown = self._is_in_doubt
-        error.idempotency_key = self._idempotency_key
+        error.idempotency_key = self._call.idempotency_key
+        if self._steering is not None:
+            self._steering.note_failure(error)
         self._brokers.note_failure(broker, error, self._backoff)
 
         pause = self._backoff.pause

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import uuid
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
@@ -17,6 +18,8 @@ T = TypeVar("T")
 TOKENS_MAX = 10_000
 #: The header with which locks outside a session outlast the restart of a broker.
 KEEP_LOCKS = ("mq-keep-locks", "true")
+#: A key that `ProduceOnce.move_to` has made up.
+_KEY_WITH_PARTITION = re.compile(r"mq-partition-([0-9]{1,9})-[0-9a-f]{32}")
 
 
 class Call(Generic[T]):
@@ -41,6 +44,35 @@ class Write(Call[Stored]):
         for write in writes:
             self.hooked.add(write.topic, write.records)
         super().__init__(method, request, _stored)
+
+
+class ProduceOnce(Write):
+    """The call of `produce`."""
+
+    def __init__(self, request: Any, is_key_made_up: bool, hook: SendHook | None) -> None:
+        super().__init__("ProducerService.ProduceOnce", request, [request], hook)
+        self._message = request
+        self.topic: str = request.topic
+        #: Whether the library may choose the partition of the records without a key.
+        self.is_steered = is_key_made_up and not request.partitions and not all(it.HasField("key") for it in request.records)
+        #: None: the idempotency key selects it.
+        self.keyless_partition: int | None = None
+
+        if not request.partitions and (named := _KEY_WITH_PARTITION.fullmatch(request.idempotency_key)):
+            self._name_partition(int(named[1]))
+
+    def has_record_keys(self) -> bool:
+        return any(record.HasField("key") for record in self._message.records)
+
+    def move_to(self, partition: int) -> None:
+        """Makes this another call. Its key names the partition, so that a repeat with an error's key goes there too."""
+        self.idempotency_key = self._message.idempotency_key = f"mq-partition-{partition}-{uuid.uuid4().hex}"
+        self._name_partition(partition)
+
+    def _name_partition(self, partition: int) -> None:
+        self.keyless_partition = partition
+        self._message.partitions[:] = [-1 if record.HasField("key") else partition for record in self._message.records]
+        self.request = self._message.SerializeToString()
 
 
 def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None, replicas: int) -> Call[None]:
@@ -79,10 +111,10 @@ def check_topic(topic: str) -> Call[None]:
     return Call("AdminService.DescribeConfigs", request, lambda _: None)
 
 
-def describe_topic(topic: str) -> Call[Any]:
-    """Returns the message mq.v1.Topic."""
+def describe_topic(topic: str, result: Callable[[Any], Any] = lambda described: described) -> Call[Any]:
+    """Returns what `result` makes of the message mq.v1.Topic."""
     request = message("DescribeTopicRequest")(topic=topic)
-    return Call("AdminService.DescribeTopic", request, lambda response: response.topic)
+    return Call("AdminService.DescribeTopic", request, lambda response: result(response.topic))
 
 
 def init_producer() -> Call[Any]:
@@ -117,7 +149,7 @@ def produce(
     )
     for record in request.records if headers else ():
         replace_headers(record, headers)
-    return Write("ProducerService.ProduceOnce", request, [request], hook)
+    return ProduceOnce(request, is_key_made_up=idempotency_key is None, hook=hook)
 
 
 def atomic(writes: Mapping[str, Records], commit: Any, idempotency_key: str | None, hook: SendHook | None) -> Write:

@@ -86,8 +86,9 @@ class Client:
     ) -> Stored:
         """Stores a record or several, once and durably. `key` is for those that have none of their own.
 
-        With an `idempotency_key`, the program may repeat the call too, for five minutes by default. `delay`, `ttl` and
-        `priority` take effect only in queues.
+        With an `idempotency_key`, the program may repeat the call too, for five minutes by default. That key then selects the
+        partition of the records without a key, which otherwise avoid unavailable partitions. `delay`, `ttl` and `priority`
+        take effect only in queues.
         """
         headers = queue_headers(delay, ttl, priority)
         return self._write(_calls.produce(topic, records, key, partition, idempotency_key, headers, self._brokers.send_hook))

@@ -14,7 +14,7 @@ from ._backoff import Backoff
 _BATCH_BYTES_MAX = 900_000
 _BATCH_COUNT_MAX = 10_000
 #: How long a topic's description is trusted, in seconds.
-_DESCRIPTION_AGE_MAX = 10.0
+DESCRIPTION_AGE_MAX = 10.0
 _SEQUENCE_LIMIT = 2**31
 _EPOCH_MAX = 2**15 - 1
 
@@ -23,6 +23,11 @@ _random = random.Random()
 
 #: The time of the `send`, the encoded record, its key, the chosen partition and the future. A class would be slower.
 Entry = tuple[float, bytes, Optional[bytes], Optional[int], Any]
+
+
+def unavailable_partitions(described: Any) -> set[int]:
+    """Takes the message mq.v1.Topic."""
+    return {it.id for it in described.partitions if not (it.leader_id and any(replica.in_sync for replica in it.replicas))}
 
 
 class Lane:
@@ -45,13 +50,13 @@ class TopicLane(Lane):
         self._described_at = -math.inf
 
     def is_stale(self) -> bool:
-        return time.monotonic() - self._described_at > _DESCRIPTION_AGE_MAX
+        return time.monotonic() - self._described_at > DESCRIPTION_AGE_MAX
 
     def update(self, described: Any) -> None:
         """Takes the message mq.v1.Topic."""
         self.topic_id = described.topic_id
         self.partition_count = described.partition_count
-        self.unavailable = {it.id for it in described.partitions if not (it.leader_id and any(r.in_sync for r in it.replicas))}
+        self.unavailable = unavailable_partitions(described)
         self._described_at = time.monotonic()
 
     def keyless_partition(self) -> int:

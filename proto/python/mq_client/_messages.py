@@ -112,7 +112,7 @@ class Stored:
 
     partitions: Sequence[int]
     offsets: Sequence[int]
-    #: Whether an earlier attempt with the same idempotency key had reached the cluster.
+    #: Whether another attempt with the same idempotency key has stored records.
     is_repeat: bool
 
 
