@@ -59,7 +59,7 @@ func TestACancelledCallIsUnknownIfItWasSentAndIsOtherwiseDropped(t *testing.T) {
 
 func TestACallEndsAtTheClientsTimeout(t *testing.T) {
 	const timeout = 4 * time.Second
-	// The first attempt of a call can last that long only while it waits behind requests with a longer timeout.
+	// A first attempt lasts that long only while it waits for the window, which the test keeps full.
 	for _, isBehindOthers := range []bool{false, true} {
 		simulate(t, 1, Config{Timeout: timeout}, func(t *testing.T, cluster *mockCluster, client *Client) {
 			holdRequests(cluster)

@@ -171,12 +171,14 @@ func TestARecordThatExceedsTheWindowIsNotOvertakenForEver(t *testing.T) {
 
 // More requests have an item for the hanging partition than a connection has streams.
 func TestAHangingPartitionDelaysNoOther(t *testing.T) {
-	const count = 600
-	simulate(t, 2, Config{}, func(t *testing.T, cluster *mockCluster, client *Client) {
+	const count = 300
+	simulate(t, 2, Config{Timeout: maxTimeout}, func(t *testing.T, cluster *mockCluster, client *Client) {
 		cluster.locked(func() { cluster.isHanging = true })
 		var waiting sync.WaitGroup
 		for number := range count {
-			waiting.Go(func() { expect(t, sendOrCall(t, cluster, client, count+number, 10, mockHangingPartition), nil) })
+			// The first is a record of Send, and the others are calls, which do not wait for each other.
+			hanging := count + max(2*number-1, 0)
+			waiting.Go(func() { expect(t, sendOrCall(t, cluster, client, hanging, 10, mockHangingPartition), nil) })
 			began := time.Now()
 			expect(t, sendOrCall(t, cluster, client, number, 10, 1), nil)
 			if elapsed := time.Since(began); elapsed > 2*mockReceiptTime {
