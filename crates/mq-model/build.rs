@@ -15,11 +15,13 @@ const FILES: [&str; 4] = [
 ];
 
 /// The fields that share their buffer instead of owning it.
-const SHARED_BYTES: [&str; 25] = [
+const SHARED_BYTES: [&str; 27] = [
     "archive.ObjectList.group_offsets",
     "archive.Reply.group_offsets",
+    "archive.SavedPartition.keys",
     "archive.SavedPartition.queues",
     "archive.Seal.group_offsets",
+    "archive.Seal.keys",
     "archive.Seal.queues",
     "archive.TimedBatch.batch",
     "backup.Content.image",

@@ -12,7 +12,7 @@ use crate::diagnosis::survey::Surveyor;
 use crate::figures::history::History;
 use crate::figures::metrics::Measured;
 use crate::figures::totals;
-use crate::keyed::claims::Claims;
+use crate::keyed::drained::Drained;
 use crate::queueing::Queues;
 use crate::responses::SlowClients;
 use crate::shutdown::EndOnDrop;
@@ -31,8 +31,8 @@ use tokio_util::sync::CancellationToken;
 /// The [`Options`](crate::Options) that clients may be told.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The segment size of topics that have no `segment.bytes` of their own, in bytes.
-    pub segment_bytes_default: u64,
+    /// The defaults of topic configs that follow from this broker's options.
+    pub topic_defaults: mq_model::config::BrokerDefaults,
     /// See [`crate::Options::retention_interval_ms`].
     pub retention_interval_ms: u64,
     /// See [`crate::Options::controller`].
@@ -56,7 +56,7 @@ pub(crate) struct Parts {
     pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) transactions: Arc<Transactions>,
-    pub(crate) claims: Arc<Claims>,
+    pub(crate) drained: Drained,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) surveyor: Arc<Surveyor>,

@@ -1,14 +1,16 @@
-//! Calls with an idempotency key, as front ends hand them over. `mq-groups/client/attempt` has the rules, and
-//! `session/keyed` carries them out.
+//! Calls with an idempotency key, as front ends hand them over. `session/keyed` carries them out, by the rules of
+//! `mq-model/keys/placing`, or for atomic calls by those of `mq-groups/client/attempt`.
 
-pub(crate) mod claims;
+pub(crate) mod drained;
 pub(crate) mod fingerprint;
 pub(crate) mod layout;
 
+pub use mq_model::keys::placing::Placed as KeyedAnswer;
+
 use bytes::Bytes;
 use mq_model::groups::Commit;
+use mq_types::Compression;
 use mq_types::batch::{NewRecord, RecordHeader};
-use mq_types::{Compression, Offset, PartitionId};
 use std::time::Duration;
 
 /// Records that are stored once, however often they are sent.
@@ -33,6 +35,11 @@ pub struct KeyedProduce {
 impl KeyedProduce {
     /// The longest idempotency key.
     pub const KEY_BYTES_MAX: usize = 255;
+
+    /// The size of the records' keys, values and headers.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        self.records.iter().map(SentRecord::payload_bytes).sum()
+    }
 }
 
 /// A record as its client has sent it.
@@ -52,18 +59,9 @@ pub struct SentRecord {
     pub headers: Vec<RecordHeader>,
 }
 
-/// The answer to a [`KeyedProduce`].
-#[derive(Debug, PartialEq, Eq)]
-pub struct KeyedAnswer {
-    /// Where each record is stored.
-    pub places: Vec<(PartitionId, Offset)>,
-    /// Whether an earlier attempt has reached the key's coordinator.
-    pub is_repeat: bool,
-}
-
 impl SentRecord {
     /// Lends the record in the form that a batch takes.
-    fn with_fields<T>(&self, now_ms: i64, use_fields: impl FnOnce(&NewRecord<'_>) -> T) -> T {
+    pub(crate) fn with_fields<T>(&self, now_ms: i64, use_fields: impl FnOnce(&NewRecord<'_>) -> T) -> T {
         let headers = self.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
         use_fields(&NewRecord {
             timestamp_ms: self.timestamp_ms.unwrap_or(now_ms),

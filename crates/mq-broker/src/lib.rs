@@ -79,10 +79,10 @@ pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,
     CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DeletionCalls, Deletions, DiagnosisCalls,
     DiskUse, Enlisted, Fencing, FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle,
-    Held, KafkaAcls, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups,
-    PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
-    RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName, ShortHandle,
-    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    Held, KafkaAcls, KeyedCalls, KeyedOutcomes, LostStore, OperationCalls, PartitionDiskUse, Permissions,
+    ProducerGroups, PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition,
+    RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName,
+    ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use weak_list::WeakList;
 

@@ -9,7 +9,7 @@ use mq_auth::{Meter, Session};
 use mq_node::forward::Caller;
 use mq_node::{Append, Metrics, Node, TopicPartition, WhenFull, deadline_after, routing};
 use mq_types::Offset;
-use mq_types::batch::{Batch, Provenance};
+use mq_types::batch::{Batch, CallKeys, Provenance};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,13 @@ pub(crate) struct Confirmed {
     pub(crate) number: i32,
     /// See [`Provenance::confirmed_after`].
     pub(crate) after: Option<Offset>,
+}
+
+/// What the broker itself adds to a client's batch.
+#[derive(Default)]
+pub(crate) struct Extras {
+    pub(crate) confirmed: Option<Confirmed>,
+    pub(crate) call_keys: Option<Arc<CallKeys>>,
 }
 
 /// A batch to append, as a front end hands it over: the topic is named, and the batch is not validated yet.
@@ -69,7 +76,7 @@ pub(crate) async fn queue_batch(
     caller: &Caller,
     produce: Produce,
     when_full: WhenFull,
-    confirmed: Option<Confirmed>,
+    Extras { confirmed, call_keys }: Extras,
 ) -> Result<QueuedBatch, Error> {
     let Produce { to, batch, acks, expected_next_offset, timeout } = produce;
     let deadline = deadline_after(timeout);
@@ -88,8 +95,17 @@ pub(crate) async fn queue_batch(
         waives_default_size_limit: caller.waives_default_size_limit,
         confirmed_after: confirmed.and_then(|it| it.after),
     };
-    let append =
-        Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction, provenance };
+    let append = Append {
+        partition,
+        batch,
+        acks,
+        expected_next_offset,
+        deadline,
+        when_full,
+        transaction,
+        provenance,
+        call_keys,
+    };
     let outcome = node.append(caller, append).await;
     // A batch counts once, also if its front end offers it again: to the leader, or for a producer that was forgotten.
     if caller.offer.is_none() && !matches!(outcome, Err(Error::NotLeader { .. })) {

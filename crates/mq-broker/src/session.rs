@@ -55,7 +55,7 @@ pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;
 pub use halves::{HalfCalls, HalfHandle, Held, ShortHandle};
 pub use kafka_acls::KafkaAcls;
-pub use keyed::KeyedCalls;
+pub use keyed::{KeyedCalls, KeyedOutcomes};
 pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
 pub use permissions::Permissions;
 pub use producer_groups::{CheckBack, GroupProducer, ProducerGroups};
@@ -313,7 +313,9 @@ impl BrokerSession {
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
         self.count_if_error(self.permissions().authorize_named(Write, &produce.to))?;
-        self.count_if_error(queue_batch(self.node(), &self.caller, produce, when_full, None).await)
+        self.count_if_error(
+            queue_batch(self.node(), &self.caller, produce, when_full, Default::default()).await,
+        )
     }
 
     /// A handle for batches that the front end has built from records. Small ones are joined with those of concurrent calls.
@@ -382,7 +384,7 @@ impl BrokerSession {
 
     /// All configs of a topic, each with the value in force on this broker.
     pub fn describe_configs(&self, topic: &Topic) -> Vec<ConfigEntry> {
-        TopicConfig::describe(topic, self.parts.settings.segment_bytes_default)
+        TopicConfig::describe(topic, self.parts.settings.topic_defaults)
     }
 
     /// The options of this broker that clients may be told.

@@ -31,9 +31,7 @@ impl Broker {
         _ = tokio::time::timeout(CONSUMERS_WAIT_MAX.min(within / 4), consumers_ended).await;
 
         // A disk that hangs must not keep this broker from handing its partitions over.
-        let settled = self.parts.claims.settle_older_than(Duration::ZERO);
-        let saved = futures::future::join(settled, Arc::clone(&self.parts.history).close());
-        _ = tokio::time::timeout(SAVING_WAIT, saved).await;
+        _ = tokio::time::timeout(SAVING_WAIT, Arc::clone(&self.parts.history).close()).await;
         self.parts.node.stop(within).await
     }
 }

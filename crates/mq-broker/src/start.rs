@@ -11,7 +11,6 @@ use crate::diagnosis::survey::Surveyor;
 use crate::figures::history::History;
 use crate::figures::metrics::{BrokerMetrics, Measured};
 use crate::health_watch::watch_health;
-use crate::keyed::claims::Claims;
 use crate::queueing::{Maintenance, Queues};
 use crate::session::BrokerSession;
 use crate::shutdown::EndOnDrop;
@@ -92,7 +91,7 @@ async fn start(
             coordinators: Arc::clone(&coordinators),
             guessed_aborts: Default::default(),
         }),
-        claims: Arc::new(Claims::new(node(), Arc::clone(&coordinators))),
+        drained: Default::default(),
         queues: Arc::new(Queues::new(
             node(),
             Arc::clone(&coordinators),
@@ -133,7 +132,10 @@ async fn start(
 
 fn settings(options: &Options) -> Settings {
     Settings {
-        segment_bytes_default: options.segment_size_bytes_max,
+        topic_defaults: mq_model::config::BrokerDefaults {
+            segment_bytes: options.segment_size_bytes_max,
+            key_window_ms: options.groups.key_window_ms,
+        },
         retention_interval_ms: options.retention_interval_ms,
         controller: options.controller,
         groups: options.groups,
@@ -151,7 +153,6 @@ fn start_tasks(options: &Options, parts: &Parts) {
     tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.history).run()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
-    tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.claims).settle_overdue()));
     let cleaning = answer_cleanups(Arc::clone(&parts.node), Arc::clone(&parts.coordinators));
     tokio::spawn(stopping().run_until_cancelled_owned(cleaning));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));

@@ -183,7 +183,7 @@ fn plan_partitions(
                 check_chosen(image, view, chosen, partition_count, replication_factor.unwrap_or(0))?;
             }
             let replication_factor = check_replication_factor(image, options, replication_factor)?;
-            check_configs(options, "configs", &configs, partition_count as usize)?;
+            check_configs(image, options, "configs", &configs, partition_count as usize)?;
             check_min_insync_replicas("configs", &configs, replication_factor)?;
             let placement = chosen
                 .map_or_else(|| place_replicas(image, view, partition_count, replication_factor), Ok)?;
@@ -281,7 +281,7 @@ fn plan_alter_configs(
     unset: Vec<String>,
 ) -> Result<Plan, api::Error> {
     let topic = live_topic(image, "name", name, None)?;
-    check_configs(options, "set", &set, topic.partitions.len())?;
+    check_configs(image, options, "set", &set, topic.partitions.len())?;
     let factors = topic.partitions.iter().map(|partition| partition.replication_factor);
     factors
         .chain([topic.replication_factor])

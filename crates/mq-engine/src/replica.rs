@@ -464,12 +464,12 @@ impl Replica {
     pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
         self.core.propose_deferred(); // also before the transfer that a change of the members may need
         self.succession.expire_deposed_requests(&mut self.core, turn);
-        let (serving, is_awake) = (self.status().serving, self.is_awake());
+        let (status, is_awake) = (self.status(), self.is_awake());
         self.core
             .machine
             .partition_mut()
             .into_iter()
-            .for_each(|partition| partition.check_queues(serving, turn));
+            .for_each(|partition| partition.check_timers(&status, turn));
         let Some(member) = &mut self.core.member else { return };
         if is_awake {
             self.reconciler.tick();

@@ -170,6 +170,7 @@ impl Engine {
             name: topic.name.clone(),
             in_trash: topic.deleted_at_ms.is_some(),
             config,
+            partition_count: topic.partitions.len(),
             queues: topic.queues.iter().map(queue).collect(),
             revision: self.image.revision,
             is_closed: topic.is_closed(),
@@ -221,11 +222,11 @@ impl Engine {
             Some(accepted_directory) if accepted_directory == directory => replica.accepted(),
             Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
         }
-        let serving = replica.status().serving;
+        let status = replica.status();
         let (machine, writes) = replica.machine_and_writes();
         if let Some(partition) = machine.partition_mut() {
             partition.set_topic(state, writes);
-            partition.check_queues(serving, turn);
+            partition.check_timers(&status, turn);
         }
     }
 

@@ -12,4 +12,4 @@ pub use definition::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use group::{GroupConfig, MemberTiming};
 pub use kept::MIN_INSYNC_REPLICAS;
 pub use queue::QueueConfig;
-pub use topic::{CompactionConfig, Tiering, TopicConfig};
+pub use topic::{BrokerDefaults, CompactionConfig, Tiering, TopicConfig};

@@ -17,6 +17,7 @@ mod feature;
 pub mod groups;
 pub mod image;
 pub mod invariants;
+pub mod keys;
 pub mod old_levels;
 pub mod pattern;
 pub mod pressure;

@@ -9,7 +9,7 @@ use std::ops::{AddAssign, Index, IndexMut, SubAssign};
 
 /// While all state together is full, a kind may still grow to the total limit divided by this. Otherwise one kind could
 /// keep all others from working.
-pub const FLOOR_DIVISOR: usize = 18;
+pub const FLOOR_DIVISOR: usize = 21;
 
 /// A kind of state that clients can make grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,15 +24,17 @@ pub enum StateKind {
     Backlogs,
     /// The locks and the look-ahead of queue leaders. When full, a partition has only its fair share of both.
     Deliveries,
-    /// Groups, offsets, transactional ids and idempotency keys. When full, coordinators refuse requests that add to them.
+    /// Groups, offsets, transactional ids and the keys of atomic calls. When full, coordinators refuse requests that add to them.
     Groups,
     /// The lists of sealed segments and of objects. When full, a partition with long lists refuses records.
     Segments,
+    /// The idempotency keys in partitions. When full, a partition with many of them refuses new ones.
+    Keys,
 }
 
 impl StateKind {
     /// All kinds. The position of a kind is its bit in [`Pressure::bits`], which brokers send to each other.
-    pub const ALL: [StateKind; 7] = [
+    pub const ALL: [StateKind; 8] = [
         StateKind::Partitions,
         StateKind::Producers,
         StateKind::Aborts,
@@ -40,6 +42,7 @@ impl StateKind {
         StateKind::Deliveries,
         StateKind::Groups,
         StateKind::Segments,
+        StateKind::Keys,
     ];
 
     /// The value of the label `kind` in the metrics.
@@ -52,6 +55,7 @@ impl StateKind {
             StateKind::Deliveries => "deliveries",
             StateKind::Groups => "groups",
             StateKind::Segments => "segments",
+            StateKind::Keys => "keys",
         }
     }
 
@@ -63,8 +67,9 @@ impl StateKind {
             StateKind::Aborts => "aborted transactions",
             StateKind::Backlogs => "queue backlogs",
             StateKind::Deliveries => "unacknowledged queue records",
-            StateKind::Groups => "groups and idempotency keys",
+            StateKind::Groups => "groups and atomic calls",
             StateKind::Segments => "segments and archived objects",
+            StateKind::Keys => "idempotency keys",
         }
     }
 
@@ -76,8 +81,9 @@ impl StateKind {
             StateKind::Aborts => "delete old records or shorten retention",
             StateKind::Backlogs => "consume the backlogs, and redrive or purge dead letters",
             StateKind::Deliveries => "lower the prefetch of consumers",
-            StateKind::Groups => "delete unused groups, or send more records with each idempotency key",
+            StateKind::Groups => "delete unused groups, or send more records with each atomic call",
             StateKind::Segments => "delete old records, shorten retention, or use larger segments",
+            StateKind::Keys => "send more records with each key, or shorten idempotency.window.ms",
         }
     }
 }
@@ -241,7 +247,7 @@ mod tests {
         let bytes = StateBytes::from_fn(|kind| if kind == Partitions { usize::MAX } else { 600 });
         let mut all = StateBytes::default();
         used.iter().for_each(|(kind, bytes)| all[*kind] = *bytes);
-        StateLimits { bytes, total_bytes: 1_800 }.pressure(all)
+        StateLimits { bytes, total_bytes: 2_100 }.pressure(all)
     }
 
     fn full(used: &[(StateKind, usize)]) -> Vec<StateKind> {
@@ -256,8 +262,8 @@ mod tests {
 
     #[test]
     fn at_the_total_limit_only_small_kinds_grow() {
-        assert_eq!(full(&[(Partitions, 1_200), (Groups, 500), (Aborts, 99)]), []);
-        assert_eq!(full(&[(Partitions, 1_201), (Groups, 500), (Aborts, 99)]), [Partitions, Groups]);
+        assert_eq!(full(&[(Partitions, 1_500), (Groups, 500), (Aborts, 99)]), []);
+        assert_eq!(full(&[(Partitions, 1_501), (Groups, 500), (Aborts, 99)]), [Partitions, Groups]);
     }
 
     #[test]
@@ -269,6 +275,6 @@ mod tests {
     fn idle_producers_are_forgotten_before_new_ones_are_refused() {
         assert_eq!(pressure(&[(Producers, 299)]), Pressure::NONE);
         assert_eq!(pressure(&[(Producers, 300)]), Pressure::MANY_PRODUCERS);
-        assert!(pressure(&[(Partitions, 1_700), (Producers, 100)]).has(Pressure::MANY_PRODUCERS));
+        assert!(pressure(&[(Partitions, 2_000), (Producers, 100)]).has(Pressure::MANY_PRODUCERS));
     }
 }

@@ -92,7 +92,8 @@ impl Node {
         append: Append,
     ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         let kept = self.forwarding.keep(append.batch.len_bytes())?;
-        let outcome = self.joined_batches.submit(append.partition.quorum, append.clone());
+        let lane = (append.partition.quorum, append.call_keys.as_ref().map(|it| it.partition_count));
+        let outcome = self.joined_batches.submit(lane, append.clone());
         let (node, caller) = (Arc::clone(self), caller.clone());
         Ok(Box::pin(async move {
             if let Some(outcome) = until_deadline(append.deadline, outcome).await? {

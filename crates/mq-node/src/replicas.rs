@@ -105,7 +105,7 @@ impl Replicas {
     pub async fn submit_and_wait(&self, quorum: QuorumId, request: api::Request) -> api::Outcome {
         self.check_running()?;
         let permits = self.permits(quorum, 0, WhenFull::Refuse).await?;
-        let is_repeatable = matches!(request, api::Request::ReadIndex { .. });
+        let is_repeatable = matches!(request, api::Request::ReadIndex { .. } | api::Request::FindKeys(_));
         self.wait_for_outcome(self.submit(quorum, request, permits), is_repeatable).await
     }
 

@@ -382,7 +382,8 @@ fn start_tasks(options: &Options, node: &Node, disk: OsDisk, writers: WriterCont
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
     tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.watch_condition(), node.ended.clone()));
-    let watch_memory = gauge::run(node.memory.clone(), options.memory_probe.clone(), node.inboxes.clone());
+    let (probe, key_window_ms) = (options.memory_probe.clone(), options.groups.key_window_ms);
+    let watch_memory = gauge::run(node.memory.clone(), probe, node.inboxes.clone(), key_window_ms);
     tokio::spawn(node.ended.clone().run_until_cancelled_owned(watch_memory));
     tokio::spawn(scrub::run(Arc::clone(&node.local), options.scrub));
     tokio::spawn(node.stopping.clone().run_until_cancelled_owned(archive::run(node)));

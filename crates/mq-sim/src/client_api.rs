@@ -11,6 +11,8 @@ pub(crate) enum ClientRequest {
     Produce(Produce),
     /// Append a batch in this term or not at all, as one that a broker forwards.
     ProduceInTerm(Produce, Term),
+    /// Look up idempotency keys.
+    FindKeys(mq_model::keys::FindKeys),
     /// Read from an offset on.
     Fetch {
         /// The partition's quorum.

@@ -46,6 +46,14 @@ impl Broker {
             ClientRequest::Fetch { quorum, from, bytes_max, from_any } => {
                 self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
             }
+            ClientRequest::FindKeys(lookup) => {
+                self.request_engine(
+                    lookup.quorum,
+                    Request::FindKeys(lookup),
+                    (call, ReplyTo::Client),
+                    context,
+                );
+            }
             ClientRequest::Latest { quorum } => {
                 self.request_engine(quorum, Request::ReadIndex { quorum }, (call, ReplyTo::Client), context);
             }

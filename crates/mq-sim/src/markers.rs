@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 152] = [
+pub const ALL: [&str; 154] = [
     "a bit of a journal flipped",
     "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
@@ -56,6 +56,7 @@ pub const ALL: [&str; 152] = [
     "a job was rejected after a later one",
     "a job with a time to live came again from its copy",
     "a journal was damaged",
+    "a keyed batch was routed by too few partitions",
     "a leader counted the jobs that it had discarded",
     "a leader stepped down",
     "a lock outlived its leader",
@@ -69,6 +70,7 @@ pub const ALL: [&str; 152] = [
     "a message arrived at a later process than the one it was sent to",
     "a message arrived twice",
     "a new replica was sent emptied entries",
+    "a partition knew the key of a batch",
     "a partition was reassigned",
     "a partition's replica adopted a peer's state",
     "a pass of compaction failed",

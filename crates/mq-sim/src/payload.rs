@@ -42,13 +42,19 @@ pub(crate) fn transactional(producer: ProducerIdentity, number: i32, key: u8) ->
     validate_in(Some(number), &batch, &LIMITS).expect("the builder makes valid batches")
 }
 
-/// A batch with one record of a call with an idempotency key. `transaction` is the number of that of an atomic call.
-pub(crate) fn of_call(producer: ProducerIdentity, transaction: Option<i32>, value: &[u8]) -> ValidatedBatch {
+/// A batch with records of a call with an idempotency key. `transaction` is the number of that of an atomic call.
+pub(crate) fn of_call(
+    producer: Option<ProducerIdentity>,
+    transaction: Option<i32>,
+    values: &[Vec<u8>],
+) -> ValidatedBatch {
     let mut builder = BatchBuilder::new();
-    let record = NewRecord { timestamp_ms: 0, key: Some(&[0, 0]), value: Some(value), headers: &[] };
-    builder.push(&record).expect("the record is below the size limits");
+    for value in values {
+        let record = NewRecord { timestamp_ms: 0, key: Some(&[0, 0]), value: Some(value), headers: &[] };
+        builder.push(&record).expect("the record is below the size limits");
+    }
 
-    let mut batch = builder.finish_as(Some(producer), Compression::None);
+    let mut batch = builder.finish_as(producer, Compression::None);
     if transaction.is_some() {
         batch = batch.into_part(TransactionPart::Records);
     }

@@ -32,7 +32,11 @@ pub fn murmur2(data: &[u8]) -> i32 {
 /// The partition of `key` in a topic with this number of partitions, at least 1.
 pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionId {
     assert!(partitions > 0, "a topic has at least one partition");
+    PartitionId(routing_hash(key) % partitions)
+}
+
+/// The number whose remainder is the partition of `key`.
+pub fn routing_hash(key: &[u8]) -> u32 {
     // Kafka's `toPositive` clears the sign bit. That is not the absolute value.
-    let positive = murmur2(key).cast_unsigned() & 0x7fff_ffff;
-    PartitionId(positive % partitions)
+    murmur2(key).cast_unsigned() & 0x7fff_ffff
 }

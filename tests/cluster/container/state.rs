@@ -253,7 +253,7 @@ pub(super) async fn many_keys(cluster: &mut Cluster) {
     let calls = stream::iter(1..CALLS_MAX_COUNT).map(|number| produce(&before, number)).buffered(200);
     let stored_count = calls.take_while(|answer| std::future::ready(answer.is_some())).count().await;
 
-    restart_when_full(cluster, "groups", &format!("{stored_count} idempotency keys"));
+    restart_when_full(cluster, "keys", &format!("{stored_count} idempotency keys"));
     let repeated = produce(&channel(cluster).await, 0).await.expect("a repeat needs no room");
     assert_eq!((repeated.offsets, repeated.is_repeat), (first.offsets, true));
 }

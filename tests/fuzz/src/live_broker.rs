@@ -161,6 +161,7 @@ fn image() -> Arc<Image> {
     let topic = Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "a".to_owned(),

@@ -112,6 +112,7 @@ impl<'a> Loader<'a> {
             log_start: self.saved.log_start,
             queues: self.queues(Offset(end_offset))?.into(),
             finals: self.finals.clone(),
+            keys: self.saved.keys.clone(),
             ..Seal::default()
         })
     }

@@ -35,6 +35,7 @@ fn image() -> Image {
         let topic = Topic {
             restored: None,
             isolated_for: None,
+            earlier_partition_counts: Vec::new(),
             defaults: Default::default(),
             charged_to: String::new(),
             id,

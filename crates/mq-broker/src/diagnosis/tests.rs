@@ -30,6 +30,7 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
     let topic = Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         defaults: Default::default(),
         id: TOPIC,
         name: "t".to_owned(),

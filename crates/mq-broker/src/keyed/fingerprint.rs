@@ -1,30 +1,25 @@
 //! The two hashes of a call: the id of its key, and the digest of its content.
 //!
-//! Coordinators store both, and a repeat may reach a broker of another version. So they change only with a level.
+//! Partitions and coordinators store both, and a repeat may reach a broker of another version. So they change only with a level.
 
 use super::KeyedProduce;
-use mq_model::Feature;
 use mq_model::api::{Error, invalid};
 use mq_model::groups::Commit;
 use mq_model::groups::keys::KeyId;
-use mq_model::image::Image;
-use mq_types::Level;
+use mq_types::queue_header::DELIVER_AT_HEADER;
 use std::hash::Hasher;
 use twox_hash::XxHash3_64;
 
 const KEY_BYTES_MAX: usize = KeyedProduce::KEY_BYTES_MAX;
-/// The W3C headers of distributed tracing. A program that repeats a call does so in a new span, with other values.
-const TRACE_HEADERS: [&str; 3] = ["traceparent", "tracestate", "baggage"];
-/// Digests without the [`TRACE_HEADERS`]. An older broker would refuse the repeat of a call that has any.
-const UNTRACED_DIGESTS: Feature =
-    Feature { name: "repeating a call in another trace", level: Level::SIXTEENTH };
+/// The headers that differ when a program repeats a call: it computes the end of a delay anew, and is in a new span of its trace.
+const VOLATILE_HEADERS: [&str; 4] = [DELIVER_AT_HEADER, "traceparent", "tracestate", "baggage"];
 
 /// The id of the call's key. The hash is cryptographic, so that no user can reach the keys of another.
 pub(crate) fn key_id(user: &str, call: &KeyedProduce) -> Result<KeyId, Error> {
     let key = call.idempotency_key.as_bytes();
     let member_commit = call.commit.as_ref().filter(|commit| !commit.member.is_empty());
 
-    let mut input = Vec::new();
+    let mut input = Vec::with_capacity(user.len() + key.len() + 2 * size_of::<i64>());
     let mut fields = Fields(|bytes: &[u8]| input.extend_from_slice(bytes));
     fields.bytes(Some(user.as_bytes()));
     fields.bytes(Some(key));
@@ -50,8 +45,16 @@ pub(crate) fn key_id(user: &str, call: &KeyedProduce) -> Result<KeyId, Error> {
 /// A hash of all that the call stores. It tells a user's mistake from a repeat, so it need not be cryptographic.
 ///
 /// The member is left out: its successor may repeat the call.
-pub(crate) fn digest(call: &KeyedProduce, image: &Image) -> u64 {
-    let ignored: &[&str] = if image.has(UNTRACED_DIGESTS) { &TRACE_HEADERS } else { &[] };
+pub(crate) fn digest(call: &KeyedProduce) -> u64 {
+    digest_without(call, &VOLATILE_HEADERS)
+}
+
+/// The digest below level 16, which includes all headers.
+pub(crate) fn former_digest(call: &KeyedProduce) -> u64 {
+    digest_without(call, &[])
+}
+
+fn digest_without(call: &KeyedProduce, ignored: &[&str]) -> u64 {
     let mut hasher = XxHash3_64::new();
     let mut fields = Fields(|bytes: &[u8]| hasher.write(bytes));
     fields.number(Some(call.is_atomic.into()));

@@ -88,30 +88,11 @@ impl<'call> Layout<'call> {
     /// How many records each batch of one partition has.
     fn split(&self, slots: &[Slot], config: &TopicConfig) -> Result<Vec<u32>, Error> {
         let max_bytes = config.max_message_bytes;
-        let empty = BatchBuilder::new();
         let mut counts = Vec::new();
         let mut batch_bytes = 0;
 
         for record in slots.iter().map(|slot| &self.records[slot.record]) {
-            if config.compaction.is_some() && record.key.is_none() {
-                let problem = "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
-                return Err(invalid("key", problem));
-            }
-
-            check_queue_headers(
-                config,
-                record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref())),
-            )?;
-
-            let alone_bytes = record.with_fields(0, |fields| empty.size_bytes_with(fields)) as u64;
-            if alone_bytes > max_bytes {
-                return Err(Error::BatchTooLarge {
-                    limit: SizeLimit::Batch,
-                    size_bytes: Some(alone_bytes),
-                    max_bytes,
-                });
-            }
-
+            let alone_bytes = check_record(record, config)?;
             batch_bytes += alone_bytes - HEADER_BYTES as u64 + GROWTH_BYTES_MAX as u64;
             match counts.last_mut() {
                 Some(count) if batch_bytes <= max_bytes => *count += 1,
@@ -166,6 +147,27 @@ impl<'call> Layout<'call> {
     }
 }
 
+/// Refuses a record that a topic would refuse for good. Returns the size of a batch that has only this record.
+pub(crate) fn check_record(record: &SentRecord, config: &TopicConfig) -> Result<u64, Error> {
+    if config.compaction.is_some() && record.key.is_none() {
+        let problem =
+            "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
+        return Err(invalid("key", problem));
+    }
+    check_queue_headers(config, record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref())))?;
+
+    let size_bytes = record.with_fields(0, |fields| BatchBuilder::new().size_bytes_with(fields)) as u64;
+    let max_bytes = config.max_message_bytes;
+    if size_bytes > max_bytes {
+        return Err(Error::BatchTooLarge {
+            limit: SizeLimit::Batch,
+            size_bytes: Some(size_bytes),
+            max_bytes,
+        });
+    }
+    Ok(size_bytes)
+}
+
 /// The records of one batch.
 pub(crate) struct BatchRecords<'layout> {
     all: &'layout [SentRecord],
@@ -185,7 +187,7 @@ impl BatchRecords<'_> {
     /// `now_ms` is the timestamp of the records that have none.
     pub(crate) fn build(
         &self,
-        identity: ProducerIdentity,
+        identity: Option<ProducerIdentity>,
         compression: Compression,
         now_ms: i64,
     ) -> Result<Batch, Error> {
@@ -196,6 +198,6 @@ impl BatchRecords<'_> {
                 .with_fields(now_ms, |fields| builder.push(fields))
                 .map_err(|error| invalid("records", error))?;
         }
-        Ok(builder.finish_as(Some(identity), compression))
+        Ok(builder.finish_as(identity, compression))
     }
 }

@@ -371,7 +371,10 @@ impl Sender {
             expected_next_offset: None,
             timeout: ATTEMPT_TIME_MAX,
         };
-        queue_batch(&queues.node, caller, produce, WhenFull::Refuse, None).await?.outcome().await
+        queue_batch(&queues.node, caller, produce, WhenFull::Refuse, Default::default())
+            .await?
+            .outcome()
+            .await
     }
 
     /// Whether the topic is that of an exclusive queue whose connection has ended.

@@ -63,11 +63,8 @@ impl<'a> ConfigCalls<'a> {
 
     /// The cluster's defaults for the configs of topics.
     pub fn topic_defaults(self) -> Result<Vec<ConfigEntry>, Error> {
-        let segment_bytes = self.of_brokers()?.segment_bytes_default;
-        Ok(TopicConfig::describe_defaults(
-            &self.client.node().images.current().topic_defaults(),
-            segment_bytes,
-        ))
+        let built_in = self.of_brokers()?.topic_defaults;
+        Ok(TopicConfig::describe_defaults(&self.client.node().images.current().topic_defaults(), built_in))
     }
 
     /// Changes such defaults. Returns all of them as they are then, or would be.
@@ -77,7 +74,7 @@ impl<'a> ConfigCalls<'a> {
         unset: Vec<String>,
         validate_only: bool,
     ) -> Result<Vec<ConfigEntry>, Error> {
-        let (client, segment_bytes) = (self.client, self.of_brokers()?.segment_bytes_default);
+        let (client, built_in) = (self.client, self.of_brokers()?.topic_defaults);
         let mut after = BTreeMap::clone(&client.node().images.current().topic_defaults());
         client.count_if_error(check_defaults(&set, &unset))?;
         after.retain(|name, _| !unset.contains(name));
@@ -89,7 +86,7 @@ impl<'a> ConfigCalls<'a> {
             unset: unset.iter().map(|name| name_of_default(name).to_owned()).collect(),
         };
         client.change_metadata(Request::ConfigureBroker { change, validate_only }).await?;
-        Ok(TopicConfig::describe_defaults(&after, segment_bytes))
+        Ok(TopicConfig::describe_defaults(&after, built_in))
     }
 
     /// The groups with configs that the client may see, if it may open those of brokers.

@@ -128,8 +128,8 @@ impl TransactionCalls<'_> {
         self.client.count_if_error(check(is_enlisted, *producer))?;
         let confirmed =
             Confirmed { number: *number, after: transaction.high_watermarks.get(&partition.quorum).copied() };
-        let queued =
-            queue_batch(self.client.node(), &self.client.caller, produce, WhenFull::Wait, Some(confirmed));
+        let extras = crate::produce::Extras { confirmed: Some(confirmed), call_keys: None };
+        let queued = queue_batch(self.client.node(), &self.client.caller, produce, WhenFull::Wait, extras);
         self.client.count_if_error(queued.await)
     }
 

@@ -86,6 +86,7 @@ pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i
         charged_to,
         restored,
         isolated_for: closed.isolated_for.clone().map(Arc::from),
+        earlier_partition_counts: closed.earlier_partition_counts.clone(),
     }));
     Ok(())
 }

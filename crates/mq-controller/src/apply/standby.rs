@@ -171,6 +171,7 @@ fn follow_topic(image: &mut Image, followed: &FollowedTopic, at_ms: i64) -> Resu
         topic.configs.clone_from(&closed.configs);
         topic.charged_to.clone_from(&closed.charged_to);
         topic.isolated_for = closed.isolated_for.clone().map(Arc::from);
+        topic.earlier_partition_counts.clone_from(&closed.earlier_partition_counts);
         topic.queues.retain(|group, _| !dropped_queues.contains(group));
         topic.restored = Some(Arc::new(Restored { ends: closed.ends.clone(), ..Restored::default() }));
     });

@@ -41,6 +41,7 @@ pub(crate) fn create_topic(
         queues: Default::default(),
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
     });
     image.names.insert(name.to_owned(), topic_id);
     image.topics.insert(Arc::clone(&topic));
@@ -81,7 +82,11 @@ pub(crate) fn add_partitions(
     }
     let replication_factor = topic.replication_factor;
     let added = allocate_partitions(image, first_partition, replication_factor, placement);
-    image.topics.change(topic_id, |topic| topic.partitions.extend(added));
+    let earlier_count = image.has(mq_model::keys::PARTITION_KEYS).then_some(found);
+    image.topics.change(topic_id, |topic| {
+        topic.partitions.extend(added);
+        topic.earlier_partition_counts.extend(earlier_count);
+    });
     Ok(current_topic(image, topic_id))
 }
 
@@ -221,6 +226,7 @@ pub(crate) fn create_coordinators(
         queues: Default::default(),
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
     }));
     Ok(Reply::Done)
 }

@@ -16,6 +16,7 @@ const VALUE_BYTES_PER_PARTITION_MAX: usize = 256;
 /// Checks the configs that are to be set on a topic with so many partitions. `field` is the request's field that holds
 /// them, for errors.
 pub(super) fn check_configs(
+    image: &Image,
     options: &Options,
     field: &'static str,
     configs: &BTreeMap<String, String>,
@@ -23,6 +24,9 @@ pub(super) fn check_configs(
 ) -> Result<(), Error> {
     let config = TopicConfig::parse(configs).map_err(|error| invalid(field, error))?;
     TopicConfig::check_tiering(field, &BTreeMap::new(), configs)?;
+    if config.key_window_ms.is_some() {
+        image.require(mq_model::keys::PARTITION_KEYS)?;
+    }
     for (key, value) in configs {
         let bytes_max = VALUE_BYTES_PER_PARTITION_MAX * partition_count;
         if value.len() > bytes_max {
@@ -70,7 +74,7 @@ pub(super) fn check_broker_configs(
     image: &Image,
     options: &Options,
 ) -> Result<(), Error> {
-    check_defaults(change, options)?;
+    check_defaults(change, image, options)?;
     let mut after = image.broker_configs.get(&change.broker.map(BrokerId)).cloned().unwrap_or_default();
     change.apply_to(&mut after);
     let texts = after.keys().chain(after.values()).chain(&change.unset);
@@ -81,7 +85,7 @@ pub(super) fn check_broker_configs(
 }
 
 /// Checks the defaults that a change sets.
-fn check_defaults(change: &BrokerConfigs, options: &Options) -> Result<(), Error> {
+fn check_defaults(change: &BrokerConfigs, image: &Image, options: &Options) -> Result<(), Error> {
     for (name, value) in defaults_in(&change.set).filter(|(name, value)| has_effect(name, value)) {
         if change.broker.is_some() {
             return Err(invalid("broker", format_args!("the default of {name} is the same on all brokers")));
@@ -93,7 +97,7 @@ fn check_defaults(change: &BrokerConfigs, options: &Options) -> Result<(), Error
             ));
         }
         let as_on_a_topic = [(name.to_owned(), value.clone())].into();
-        check_configs(options, "set", &as_on_a_topic, 1)?;
+        check_configs(image, options, "set", &as_on_a_topic, 1)?;
     }
     Ok(())
 }

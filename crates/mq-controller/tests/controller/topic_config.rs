@@ -1,15 +1,18 @@
 //! The configs of topics: names, defaults, bounds and errors.
 
 use crate::images::configs;
-use mq_model::config::{CompactionConfig, ConfigError, TopicConfig};
+use mq_model::config::{BrokerDefaults, CompactionConfig, ConfigError, TopicConfig};
 use mq_model::image::Topic;
 use mq_types::TopicId;
 use mq_types::compression::Compression;
+
+const DEFAULTS: BrokerDefaults = BrokerDefaults { segment_bytes: 1 << 30, key_window_ms: 300_000 };
 
 fn topic(pairs: &[(&str, &str)]) -> Topic {
     Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".to_owned(),
@@ -52,7 +55,7 @@ fn the_defaults_are_those_of_kafka() {
 #[test]
 fn defaults_and_bounds_are_valid_and_values_out_of_bounds_are_not() {
     let bounds: [(&str, i64, i64); 5] = [
-        ("max.message.bytes", 0, 1 << 30),
+        ("max.message.bytes", 0, DEFAULTS),
         ("retention.bytes", i64::MIN, i64::MAX),
         ("retention.ms", -1, i64::MAX),
         ("segment.bytes", 65_536, 2_147_483_647),
@@ -73,7 +76,7 @@ fn defaults_and_bounds_are_valid_and_values_out_of_bounds_are_not() {
             assert!(matches!(parse(key, illegal), Err(ConfigError::NotInBounds { .. })), "{key}={illegal:?}");
         }
     }
-    for described in TopicConfig::describe(&topic(&[]), 1 << 30) {
+    for described in TopicConfig::describe(&topic(&[]), DEFAULTS) {
         assert!(parse(described.key, &described.default_value).is_ok(), "{}", described.key);
     }
 }
@@ -171,7 +174,7 @@ fn kept_configs_change_nothing_and_are_described_if_they_are_set() {
     for definition in TopicConfig::KEPT {
         let topic = topic(&[(definition.name, &definition.default_value())]);
         assert_eq!(TopicConfig::parse(&topic.configs), Ok(TopicConfig::default()));
-        let last = TopicConfig::describe(&topic, 1 << 30).pop().unwrap();
+        let last = TopicConfig::describe(&topic, DEFAULTS).pop().unwrap();
         assert_eq!((last.key, last.source_is_topic), (definition.name, true));
     }
 }
@@ -197,12 +200,15 @@ fn an_error_shortens_a_long_value() {
 fn values_that_are_not_valid_in_this_version_count_as_not_set() {
     let topic = topic(&[("segment.ms", "-5"), ("compression.type", "brotli"), ("new.key", "1")]);
     assert_eq!(TopicConfig::of(&topic), TopicConfig::default());
-    assert!(TopicConfig::describe(&topic, 1 << 30).iter().all(|described| !described.source_is_topic));
+    assert!(TopicConfig::describe(&topic, DEFAULTS).iter().all(|described| !described.source_is_topic));
 }
 
 #[test]
 fn the_description_shows_the_value_in_force_and_its_source() {
-    let described = TopicConfig::describe(&topic(&[("retention.ms", "1000")]), 1 << 29);
+    let described = TopicConfig::describe(
+        &topic(&[("retention.ms", "1000")]),
+        BrokerDefaults { segment_bytes: 1 << 29, ..DEFAULTS },
+    );
     let keys: Vec<&str> = described.iter().map(|described| described.key).collect();
     assert!(keys.is_sorted(), "{keys:?}");
     assert_eq!(keys.len(), 20);

@@ -3,13 +3,15 @@
 //! Every replica applies a control entry at the same place in the log, so that all replicas delete the same records.
 //! The layout is that of the message `Control` in `proto/mq/store/v1/partition.proto`.
 
+use super::keys::KeyTable;
 use bytes::Bytes;
-use mq_model::archive::ListChange;
+use mq_model::archive::{Change, ListChange};
 use mq_model::queues::QueueCommands;
 use mq_model::store::partition::control::Kind as ControlKindWire;
 use mq_model::store::partition::{
-    Control as ControlWire, ForgetProducers as ForgetProducersWire, SetLogStart as SetLogStartWire,
+    Control as ControlWire, ForgetProducers as ForgetProducersWire, KeyChange, SetLogStart as SetLogStartWire,
 };
+use mq_types::batch::CallKey;
 use mq_types::{Body, Offset};
 use prost::Message;
 
@@ -25,6 +27,8 @@ pub enum Control {
     Queues(QueueCommands),
     /// A change of the partition's object list.
     Objects(ListChange),
+    /// A change of the partition's idempotency keys.
+    Keys(KeyChange),
     /// The producer table forgets all producers and markers that it has not seen since an offset.
     ForgetProducers {
         /// Records below this offset are older than any batch that a producer may still retry.
@@ -73,6 +77,7 @@ impl Control {
             }
             Control::Queues(orders) => ControlKindWire::Queues(orders),
             Control::Objects(change) => ControlKindWire::Objects(change),
+            Control::Keys(change) => ControlKindWire::Keys(change),
             Control::ForgetProducers { offset } => {
                 ControlKindWire::ForgetProducers(ForgetProducersWire { offset: offset.0 })
             }
@@ -91,6 +96,15 @@ impl Control {
                 Ok(Control::SetLogStart { offset: Offset(wire.offset) })
             }
             Some(ControlKindWire::Queues(orders)) if orders.are_known() => Ok(Control::Queues(orders)),
+            Some(ControlKindWire::Keys(change)) if CallKey::decode_all(&change.announced).is_none() => {
+                Err(ControlError::Malformed)
+            }
+            Some(ControlKindWire::Keys(change)) => Ok(Control::Keys(change)),
+            Some(ControlKindWire::Objects(ListChange { change: Some(Change::Seal(seal)) }))
+                if !KeyTable::can_decode(&seal.keys) =>
+            {
+                Err(ControlError::Malformed)
+            }
             Some(ControlKindWire::Objects(entry)) if entry.change.is_some() => Ok(Control::Objects(entry)),
             Some(ControlKindWire::ForgetProducers(wire)) => {
                 Ok(Control::ForgetProducers { offset: Offset(wire.offset) })

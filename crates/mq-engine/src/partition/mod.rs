@@ -7,6 +7,7 @@ mod cleanup;
 pub mod control;
 
 mod delete;
+mod keys;
 mod markers;
 mod packed;
 mod produce;
@@ -35,6 +36,8 @@ use crate::{Event, WriteNumber};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
 use archive::LocalLog;
 use bytes::Bytes;
+use keys::Keys;
+use mq_model::Alarm;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::archive::Request as ArchiveRequest;
 use mq_model::groups::{Marker, Producer};
@@ -72,6 +75,7 @@ pub(crate) struct Partition {
     proposals: Vec<produce::Proposal>,
     in_flight: produce::InFlight,
     pub(crate) producers: Producers,
+    keys: Keys,
     pub(crate) queues: Queues,
     pub(crate) archive: archive::Archive,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
@@ -126,9 +130,25 @@ impl Partition {
         self.topic.as_deref().filter(|topic| topic.is_maintained)
     }
 
-    /// Makes the queues run in this turn if time alone has given them something to do.
-    pub(crate) fn check_queues(&mut self, serving: bool, turn: &Turn) {
-        self.queues.check(self.topic.as_deref().filter(|topic| !topic.in_trash), serving, turn);
+    /// Makes the queues and the keys run in this turn if time alone has given them something to do.
+    pub(crate) fn check_timers(&mut self, status: &ReplicaStatus, turn: &Turn) {
+        self.queues.check(self.topic.as_deref().filter(|topic| !topic.in_trash), status.serving, turn);
+        self.follow_keys(status, false, turn);
+    }
+
+    /// When [`Partition::check_timers`] must be called next.
+    pub(crate) fn alarm(&self) -> Alarm {
+        self.queues.alarm(self.live_topic()).earlier(self.keys.alarm())
+    }
+
+    /// Lets the keys follow this replica's role. `is_needed`: a request with keys has come.
+    fn follow_keys(&mut self, status: &ReplicaStatus, is_needed: bool, turn: &Turn) {
+        let served = self.topic.as_deref().filter(|topic| status.serving && !topic.is_closed);
+        let window_ms =
+            served.map(|topic| topic.config.key_window_ms.unwrap_or(turn.options.groups.key_window_ms));
+        let term =
+            if status.leadership.role == mq_raft::Role::Leader { status.leadership.term } else { Term(0) };
+        self.keys.follow(window_ms, term, is_needed, turn);
     }
 
     /// Frees the room that past requests have needed. The whole log must be applied, so that no batch is in flight.
@@ -223,6 +243,7 @@ impl Partition {
             high_watermark: self.high_watermark,
             transactions: self.producers.transactions(),
             queues: self.queues.state(),
+            keys: &self.keys.table,
         }
     }
 
@@ -235,6 +256,7 @@ impl Partition {
             high_watermark: self.high_watermark,
             transactions: self.producers.transactions(),
             queues: self.queues.state(),
+            keys: &self.keys.table,
         };
         (&mut self.archive, log)
     }
@@ -276,6 +298,7 @@ impl StateMachine for Partition {
     fn state_bytes(&self) -> StateBytes {
         let mut bytes = self.queues.state_bytes();
         bytes += self.producers.state_bytes();
+        bytes[StateKind::Keys] = self.keys.size_bytes();
         bytes[StateKind::Segments] += self.archive.list.finals.len() * OBJECT_BYTES;
         bytes
     }
@@ -285,12 +308,21 @@ impl StateMachine for Partition {
             && self.reads.is_empty()
             && self.ready_replies.is_empty()
             && self.queues.is_quiet()
+            && !self.keys.has_lookups()
             && !self.has_proposals()
     }
 
     fn request(&mut self, id: RequestId, request: api::Request, status: &ReplicaStatus, turn: &mut Turn) {
         match request {
             api::Request::Produce(produce) => self.produces.push((id, produce)),
+            api::Request::FindKeys(lookup) => match self.check_serving(status, turn) {
+                Ok(()) => {
+                    self.follow_keys(status, true, turn);
+                    self.keys.look_up(id, lookup);
+                    self.keys.answer_lookups(status, turn);
+                }
+                Err(error) => turn.reply(id, Err(error)),
+            },
             api::Request::Mark { marker, .. } => self.markers.push((id, marker, None)),
             api::Request::EndOrphan { seen, is_commit, .. } => {
                 let producer = Producer { id: seen.id, epoch: seen.epoch.into() };
@@ -328,6 +360,7 @@ impl StateMachine for Partition {
             && self.copies.is_empty()
             && self.controls.is_empty())
             || self.queues.has_work()
+            || self.keys.has_proposal()
             || self.archive.has_proposals()
     }
 
@@ -348,6 +381,7 @@ impl StateMachine for Partition {
     fn proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn) {
         if !taken {
             self.queues.abandon(status.quorum, turn);
+            self.keys.withdraw(turn);
         }
         self.entries_proposed(taken, status, turn);
     }
@@ -371,7 +405,7 @@ impl StateMachine for Partition {
         let Context { status, turn, .. } = context;
         if meta.kind == mq_types::EntryKind::NoOp {
             self.producers.note_election(status.quorum, meta.term, turn);
-            self.check_queues(status.serving, turn); // a new leader takes no batch before it knows their lengths
+            self.check_timers(status, turn); // a new leader takes no batch before it knows their lengths
         }
         while let Some(pending) = self.pending_requests.settled_by(meta) {
             let is_own_entry =
@@ -401,7 +435,7 @@ impl StateMachine for Partition {
         self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
         self.producers = Producers::from_snapshot(snapshot.image.as_deref());
         self.restore_queues(snapshot.image.as_deref());
-        self.restore_list(snapshot.image.as_deref());
+        self.restore_list_and_keys(snapshot.image.as_deref());
         let start = snapshot.start;
         self.log_start = self.log_start.max(start.log_start);
         self.high_watermark = self.high_watermark.max(start.base_offset).max(self.log_start);
@@ -417,13 +451,15 @@ impl StateMachine for Partition {
         self.queues.abandon(status.quorum, turn); // their leader has planned by the old state
         self.queues.restore(complete.queues.state().clone());
         self.producers.adopt(complete.producers);
+        self.keys.replace(complete.keys.table);
+        self.keys.note_change(0);
         self.archive.list = complete.archive.list;
         self.archive.list.is_unsaved = true;
         // On a full disk, a snapshot would hold up the trims behind it.
         if !turn.admission.disk_full {
             self.take_snapshot(status, writes);
         }
-        self.check_queues(status.serving, turn);
+        self.check_timers(status, turn);
         true
     }
 
@@ -437,6 +473,8 @@ impl StateMachine for Partition {
             self.has_noted_set_back = false;
         }
         self.reply_to_reads(status, turn);
+        self.follow_keys(status, false, turn);
+        self.keys.answer_lookups(status, turn);
         self.queues.end_turn(self.topic.as_deref().filter(|topic| !topic.in_trash), status, turn);
         if !status.withholds_state {
             self.producers.handle_missed_batches(status, turn);
@@ -455,6 +493,7 @@ impl StateMachine for Partition {
             false => api::Error::UnknownTopic { topic: name },
         };
         self.queues.abandon(quorum, turn);
+        self.keys.refuse_lookups(&refusal, turn);
         self.copies.drain(..).for_each(|(id, ..)| turn.reply(id, Err(refusal.clone())));
         let produces =
             self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, ..)| id));

@@ -1,6 +1,7 @@
 //! The state of a sleeping partition, in little memory.
 
 use super::archive::Archive;
+use super::keys::Keys;
 use super::producers::PackedProducers;
 use super::queue_driver::NoQueues;
 use super::reads::ReadIndexes;
@@ -26,6 +27,8 @@ pub(crate) struct Plain {
     high_watermark: Offset,
     log_start: Offset,
     producers: PackedProducers,
+    /// `None`: the partition has never had a keyed call.
+    keys: Option<Box<Keys>>,
     queues: NoQueues,
     /// `None`: the partition has nothing to do with the archive.
     archive: Option<Box<Archive>>,
@@ -42,13 +45,14 @@ impl PackedPartition {
         );
         let Some(queues) = partition.queues.pack() else { return PackedPartition::Whole(partition) };
         let Some(producers) = partition.producers.pack() else { return PackedPartition::Whole(partition) };
-        let Partition { topic, high_watermark, log_start, archive, has_noted_set_back, reads, .. } =
+        let Partition { topic, high_watermark, log_start, keys, archive, has_noted_set_back, reads, .. } =
             *partition;
         PackedPartition::Plain(Plain {
             topic,
             high_watermark,
             log_start,
             producers,
+            keys: (!keys.is_unused()).then(|| Box::new(keys)),
             queues,
             archive: (!archive.is_unused()).then(|| Box::new(archive)),
             has_noted_set_back,
@@ -64,6 +68,7 @@ impl PackedPartition {
                 high_watermark: plain.high_watermark,
                 log_start: plain.log_start,
                 producers: plain.producers.unpack(),
+                keys: plain.keys.map(|keys| *keys).unwrap_or_default(),
                 queues: plain.queues.unpack(),
                 archive: plain.archive.map(|archive| *archive).unwrap_or_default(),
                 has_noted_set_back: plain.has_noted_set_back,
@@ -108,11 +113,11 @@ impl PackedPartition {
         }
     }
 
-    /// When the queues need a tick.
+    /// When the queues or the keys need a tick.
     pub(crate) fn alarm(&self) -> Alarm {
         match self {
-            PackedPartition::Whole(partition) => partition.queues.alarm(partition.live_topic()),
-            PackedPartition::Plain(_) => Alarm::NEVER,
+            PackedPartition::Whole(partition) => partition.alarm(),
+            PackedPartition::Plain(plain) => plain.keys.as_deref().map_or(Alarm::NEVER, Keys::alarm),
         }
     }
 

@@ -20,6 +20,7 @@ use mq_model::queues::HIDDEN_COPIES;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Body, Index};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
 const OVERLOADED_RETRY_MS: u32 = 20;
@@ -80,8 +81,11 @@ impl Partition {
         turn: &mut Turn,
     ) {
         assert!(self.proposals.is_empty(), "every proposal was taken or refused in the turn that made it");
+        let has_keys = self.produces.iter().any(|(_, produce)| produce.batch.call_keys().is_some());
+        self.follow_keys(status, has_keys, turn);
         if let Some(builder) = builder {
             self.note_set_back(builder, turn);
+            self.keys.begin_building(builder);
         }
         let mut in_flight_bytes = self.in_flight.size_bytes;
         for (id, produce) in std::mem::take(&mut self.produces) {
@@ -89,7 +93,7 @@ impl Partition {
             match self.admit(&produce, in_flight_bytes, status, builder.as_ref(), turn) {
                 Ok(Verdict::Append) => {
                     in_flight_bytes += size_bytes;
-                    self.append(id, produce, builder.as_mut().expect("only a leader admits batches"));
+                    self.append(id, produce, builder.as_mut().expect("only a leader admits batches"), turn);
                 }
                 Ok(Verdict::Duplicate(original)) => {
                     self.answer_duplicate(id, &produce, original, status, turn);
@@ -101,6 +105,7 @@ impl Partition {
                 Err(error) => turn.reply(id, Err(error)),
             }
         }
+        self.keys.build_change(builder.as_mut(), turn);
         self.build_markers(status, builder, turn);
         self.build_copies(status, builder, turn);
         self.build_loads(status, builder, turn);
@@ -143,7 +148,7 @@ impl Partition {
     }
 
     fn admit(
-        &self,
+        &mut self,
         produce: &api::Produce,
         in_flight_bytes: usize,
         status: &ReplicaStatus,
@@ -154,9 +159,9 @@ impl Partition {
             return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
         }
         self.check_health(status)?;
-        let config = self.check_topic(status, turn)?;
+        let config = *self.check_topic(status, turn)?;
         let builder = builder.ok_or_else(|| turn.not_leader(status.leadership))?;
-        let batch = produce.batch.batch();
+        let (batch, call_keys) = (produce.batch.batch(), produce.batch.call_keys());
         let size_bytes = batch.len_bytes();
         if status.withholds_state {
             return Err(turn.not_leader(status.leadership)); // batches that waited would hold memory without a time limit
@@ -166,10 +171,10 @@ impl Partition {
         }
         let may_be_fenced = turn.image.catalog.is_open();
         if !status.serving
-            && (batch.producer().is_some() || may_be_fenced)
+            && (batch.producer().is_some() || call_keys.is_some() || may_be_fenced)
             && !mq_types::planted!("sequence_checked_before_serving")
         {
-            // The log may hold batches of this producer that are not in the table yet, or a fence that is not applied.
+            // The log may hold batches of this producer or key that are not applied yet, or a fence.
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
         self.check_transaction(&produce.batch)?;
@@ -178,24 +183,12 @@ impl Partition {
         if let Some(original) = self.producers.check(&produce.batch, appended_at_ms, now_ms)? {
             return Ok(Verdict::Duplicate(original));
         }
+        if let Some(call_keys) = call_keys {
+            self.keys.check_new(call_keys, batch)?;
+        }
         self.archive.check_not_handed_over(turn)?;
         check_gaps(produce)?;
-        let is_waived = produce.batch.provenance().waives_default_size_limit;
-        let max_bytes = config.waiving_default_size_limit(is_waived).max_message_bytes;
-        if size_bytes as u64 > max_bytes {
-            return Err(Error::BatchTooLarge {
-                limit: SizeLimit::Batch,
-                size_bytes: Some(size_bytes as u64),
-                max_bytes,
-            });
-        }
-        // A log is copied by conditional appends, and may have records from before its topic was a compacted one.
-        let needs_keys = config.compaction.is_some() && produce.expected_next_offset.is_none();
-        if needs_keys && !produce.batch.has_all_keys() {
-            let problem =
-                "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
-            return Err(Error::InvalidRequest { field: "key", problem: problem.to_owned() });
-        }
+        check_content(produce, config)?;
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
@@ -207,13 +200,19 @@ impl Partition {
             }
         }
         self.producers.check_memory(&produce.batch, status.quorum, turn)?;
+        if call_keys.is_some() {
+            self.keys.check_room(status.quorum, turn)?;
+        }
         self.queues.check_room(batch.record_count(), builder.next_offset(), turn.running.monotonic_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;
         Ok(Verdict::Append)
     }
 
-    fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder) {
+    fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder, turn: &Turn) {
+        if let Some(call_keys) = produce.batch.call_keys() {
+            self.keys.announce(Arc::clone(call_keys), builder, turn);
+        }
         let base_offset = builder.next_offset();
         let mut batch = produce.batch.into_batch();
         if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) && !batch.is_padding() {
@@ -394,6 +393,27 @@ fn check_in_flight(in_flight_bytes: usize, size_bytes: usize, turn: &Turn) -> Re
                  (limits.partition_inflight_bytes_max is {limit_bytes})"
         );
         return Err(Error::Overloaded { problem, retry_after_ms: OVERLOADED_RETRY_MS });
+    }
+    Ok(())
+}
+
+fn check_content(produce: &api::Produce, config: TopicConfig) -> Result<(), Error> {
+    let size_bytes = produce.batch.batch().len_bytes() as u64;
+    let is_waived = produce.batch.provenance().waives_default_size_limit;
+    let max_bytes = config.waiving_default_size_limit(is_waived).max_message_bytes;
+    if size_bytes > max_bytes {
+        return Err(Error::BatchTooLarge {
+            limit: SizeLimit::Batch,
+            size_bytes: Some(size_bytes),
+            max_bytes,
+        });
+    }
+    // A log is copied by conditional appends, and may have records from before its topic was a compacted one.
+    let needs_keys = config.compaction.is_some() && produce.expected_next_offset.is_none();
+    if needs_keys && !produce.batch.has_all_keys() {
+        let problem =
+            "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
+        return Err(Error::InvalidRequest { field: "key", problem: problem.to_owned() });
     }
     Ok(())
 }

@@ -1,9 +1,10 @@
-//! The snapshots of a partition: its producer table, its queues and its object list, as of the same entry.
+//! The snapshots of a partition: its producer table, its keys, its queues and its object list, as of the same entry.
 //!
 //! After a restart all are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
 //! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
 
 use super::archive::ObjectList;
+use super::keys::KeyTable;
 use super::producers::Producers;
 use super::{Control, Partition, ProducerTable};
 use crate::replica::ReplicaStatus;
@@ -40,7 +41,7 @@ impl Partition {
             )),
             _ => None,
         };
-        self.apply_to_list(meta, control.as_ref().map(|(control, _)| control));
+        self.apply_to_list_and_keys(meta, control.as_ref().map(|(control, _)| control));
         self.queues.apply(meta, control.as_ref().map(|(control, size_bytes)| (control, *size_bytes)));
         control.map(|(control, _)| control)
     }
@@ -50,7 +51,8 @@ impl Partition {
         self.queues.restore(snapshot.and_then(decode_queues).unwrap_or_default());
     }
 
-    pub(super) fn restore_list(&mut self, snapshot: Option<&[u8]>) {
+    pub(super) fn restore_list_and_keys(&mut self, snapshot: Option<&[u8]>) {
+        self.keys.restore(snapshot);
         self.archive.list = snapshot.and_then(ObjectList::decode).unwrap_or_default();
     }
 
@@ -59,7 +61,7 @@ impl Partition {
         let snapshot = found.snapshot.as_ref().map(|snapshot| &*snapshot.data);
         self.producers = Producers::from_snapshot(snapshot);
         self.queues.restore(stored_queues(found).unwrap_or_default());
-        self.restore_list(snapshot);
+        self.restore_list_and_keys(snapshot);
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
@@ -70,6 +72,7 @@ impl Partition {
         self.producers.reach_commit(found);
         if self.state_index() < found.commit {
             self.archive.list.jump(found.high_watermark);
+            self.keys.jump(found.high_watermark);
         }
         self.queues.reach(found.commit, found.term_history.term(found.commit).unwrap_or_default());
     }
@@ -77,17 +80,25 @@ impl Partition {
     /// How many entries a snapshot would spare recovery; `None`: too few.
     pub(crate) fn snapshot_backlog(&self) -> Option<usize> {
         let (unsaved_bytes, size_bytes) = self.queues.unsaved_and_size_bytes();
+        let (spared_by_keys, cost_of_keys) = self.keys.spared_and_cost_counts();
+        let size_bytes = size_bytes + size_of_val(self.archive.list.finals.as_slice());
         self.producers.snapshot_backlog(
-            unsaved_bytes / ORDER_BYTES_PER_ENTRY,
-            (size_bytes + size_of_val(self.archive.list.finals.as_slice())) / STATE_BYTES_PER_ENTRY,
+            unsaved_bytes / ORDER_BYTES_PER_ENTRY + spared_by_keys,
+            size_bytes / STATE_BYTES_PER_ENTRY + cost_of_keys,
         )
     }
 
     /// Adds a snapshot to the next write, unless the log is being replaced or given up.
     pub(crate) fn take_snapshot(&mut self, status: &ReplicaStatus, writes: &mut Writes) {
         if !status.is_installing && !writes.is_marking_lost() {
-            let data =
-                [&*self.producers.save(), &self.queues.save(), &self.archive.list.encode()].concat().into();
+            let data = [
+                &*self.producers.save(),
+                &self.queues.save(),
+                &self.archive.list.encode(),
+                &self.keys.save(),
+            ]
+            .concat()
+            .into();
             self.archive.list.is_unsaved = false;
             writes.next_write().snapshot = Some(Snapshot { index: status.applied, data });
         }
@@ -99,7 +110,7 @@ impl Partition {
         let lacks_records =
             !self.producers.is_saved_until(end) && !mq_types::planted!("records_removed_without_snapshot");
         let lacks_entries = self.queues.needs_saving() && !mq_types::planted!("trim_above_the_snapshot");
-        if lacks_records || lacks_entries || self.archive.list.is_unsaved {
+        if lacks_records || lacks_entries || self.archive.list.is_unsaved || self.keys.needs_saving() {
             self.take_snapshot(status, writes);
         }
     }
@@ -119,7 +130,9 @@ impl Partition {
         } else {
             self.archive.list.encode()
         };
-        [&*self.producers.table().encode(), &self.queues.encode(), &list].concat().into()
+        [&*self.producers.table().encode(), &self.queues.encode(), &list, &self.keys.table.encode()]
+            .concat()
+            .into()
     }
 }
 
@@ -170,19 +183,22 @@ impl Partition {
         let mut partition = Partition::new(Offset(0), Offset(0));
         partition.producers = Producers::from_snapshot(snapshot);
         partition.queues.restore(queues);
-        partition.restore_list(snapshot);
+        partition.restore_list_and_keys(snapshot);
         partition
     }
 
-    /// Applies a committed entry to the list. The queues must not have it yet: their state tells which entries both cover.
-    fn apply_to_list(&mut self, meta: &EntryMeta, control: Option<&Control>) {
+    /// Applies a committed entry to the list and the keys. The queues must not have it yet: their state tells which entries
+    /// all three cover.
+    fn apply_to_list_and_keys(&mut self, meta: &EntryMeta, control: Option<&Control>) {
         let (state, list) = (self.queues.state(), &mut self.archive.list);
         if state.covers(meta) {
             return;
         }
         if meta.index != state.index().next() {
             list.jump(meta.base_offset);
+            self.keys.jump(meta.base_offset);
         }
+        self.keys.apply(meta, control);
         match control {
             Some(Control::SetLogStart { offset }) => list.trim(*offset),
             Some(Control::Objects(entry)) => {
@@ -194,10 +210,11 @@ impl Partition {
                     && list.accepts(seal)
                 {
                     self.queues.load(seal);
+                    self.keys.load(&seal.keys);
                 }
                 list.apply(change, meta.term);
             }
-            Some(Control::Queues(_) | Control::ForgetProducers { .. }) | None => {}
+            Some(Control::Queues(_) | Control::Keys(_) | Control::ForgetProducers { .. }) | None => {}
         }
     }
 }
@@ -212,7 +229,7 @@ fn stored_queues(found: &RecoveredReplica) -> Option<QueueState> {
 }
 
 fn decode_queues(snapshot: &[u8]) -> Option<QueueState> {
-    ObjectList::decode(snapshot)?;
+    ObjectList::decode(snapshot).filter(|_| KeyTable::can_decode(snapshot))?;
     let table = ProducerTable::decode(snapshot)?;
     QueueState::decode(snapshot, table.index(), table.term())
 }

@@ -14,6 +14,8 @@ pub(crate) struct TopicState {
     pub(crate) in_trash: bool,
     /// The topic's configuration.
     pub(crate) config: TopicConfig,
+    /// The number of the topic's partitions.
+    pub(crate) partition_count: usize,
     /// The topic's queues.
     pub(crate) queues: Arc<[QueueOfTopic]>,
     /// The revision of the image that all this is from.
@@ -48,6 +50,7 @@ impl TopicState {
             name,
             in_trash,
             config,
+            partition_count,
             queues,
             revision: _,
             segment_bytes,
@@ -63,6 +66,7 @@ impl TopicState {
             && self.name == *name
             && self.in_trash == *in_trash
             && self.config == *config
+            && self.partition_count == *partition_count
             && self.segment_bytes == *segment_bytes
             && self.is_closed == *is_closed
             && self.is_maintained == *is_maintained

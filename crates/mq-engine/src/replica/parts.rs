@@ -96,9 +96,7 @@ impl Replica {
     /// When the replica needs its next tick, unless it gets an input before.
     pub(crate) fn alarm(&self) -> Alarm {
         match self.core.machine.partition() {
-            Some(partition) if !self.is_awake() && !self.has_work_in_sleep() => {
-                partition.queues.alarm(partition.live_topic())
-            }
+            Some(partition) if !self.is_awake() && !self.has_work_in_sleep() => partition.alarm(),
             _ => Alarm::NOW,
         }
     }

@@ -51,6 +51,7 @@ impl Cluster {
         let topic = Topic {
             restored: None,
             isolated_for: None,
+            earlier_partition_counts: Vec::new(),
             defaults: Default::default(),
             id: TopicId([1; 16]),
             name: "a".to_owned(),

@@ -15,6 +15,7 @@ mod diverged;
 mod groups;
 mod healing;
 mod install_snapshots;
+mod keys;
 mod lifecycle;
 mod lost;
 mod lost_majority;

@@ -1,10 +1,10 @@
 //! Memory pressure on any broker of a partition: what its leader refuses, and which producers it forgets.
 
 use crate::brokers::{Cluster, new_topic};
-use crate::producers::{QUORUM, delete_all, record, send, with_first_record};
+use crate::producers::{QUORUM, call, delete_all, record, send, with_first_record};
 use crate::shell::{Broker, batch};
 use mq_engine::Input;
-use mq_model::api::{Acks, Error, Outcome, Produce, Request};
+use mq_model::api::{Acks, Error, Produce, Request};
 use mq_model::groups::{Marker, Producer};
 use mq_model::pressure::{Pressure, StateKind};
 use mq_types::batch::{ProducerIdentity, Provenance, TransactionPart, ValidateOptions, validate_in};
@@ -20,13 +20,6 @@ fn press(cluster: &mut Cluster, at: usize, pressure: Pressure) {
 
 fn refusal(at: usize, full: Option<StateKind>) -> Error {
     Error::MemoryFull { broker: BrokerId(at as u32 + 1), full }
-}
-
-fn call(cluster: &mut Cluster, request: Request) -> Outcome {
-    let leader = cluster.leader(QUORUM);
-    let id = cluster.brokers[leader].ask(request);
-    cluster.settle();
-    cluster.brokers[leader].replies.remove(&id).expect("every request is answered")
 }
 
 /// A partition in which the producers 7 to 29 have one record each, at the offsets 0 to 22.

@@ -27,7 +27,7 @@ pub(crate) fn record(id: i64, base_sequence: i32) -> Produce {
     Produce { quorum: QUORUM, batch, acks: Acks::Majority, expected_next_offset: None }
 }
 
-fn call(cluster: &mut Cluster, request: Request) -> Outcome {
+pub(crate) fn call(cluster: &mut Cluster, request: Request) -> Outcome {
     let leader = cluster.leader(QUORUM);
     let id = cluster.brokers[leader].ask(request);
     cluster.settle();
@@ -65,7 +65,7 @@ pub(crate) fn delete_all(cluster: &mut Cluster) {
     cluster.pass(3_000);
 }
 
-fn restart(cluster: &mut Cluster, meanwhile: impl Fn(&MemDisk)) {
+pub(crate) fn restart(cluster: &mut Cluster, meanwhile: impl Fn(&MemDisk)) {
     cluster.restart(0, meanwhile);
     cluster.settle();
 }

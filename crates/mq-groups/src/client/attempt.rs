@@ -1,4 +1,5 @@
-//! One attempt of a call with an idempotency key: claims the key, writes what is missing, and settles the call.
+//! One attempt of a call whose key a coordinator keeps, which from level 16 is an atomic one: claims the key, writes what is
+//! missing, and settles the call.
 //!
 //! The shell carries out one [`Step`] at a time, and reports its outcome. It may stop anywhere: the next attempt, at any
 //! broker, goes on from what the coordinator and the partitions have. `leader/keys` has the coordinator's side.
@@ -19,6 +20,8 @@ pub struct Call {
     pub key: KeyId,
     /// See [`Claim::digest`].
     pub digest: u64,
+    /// See [`Claim::former_digest`].
+    pub former_digest: Option<u64>,
     /// Where the records would go now, or why they cannot. Neither counts if an earlier attempt has stored its plan.
     pub plan: Result<Plan, Error>,
     /// Whether the call is all or nothing.
@@ -158,10 +161,11 @@ impl Attempt {
             );
         }
 
-        let Call { key, digest, .. } = self.call;
+        let Call { key, digest, former_digest, .. } = self.call;
         let plan = self.call.plan.as_ref().ok().cloned();
         let participants = plan.as_ref().filter(|_| self.call.is_atomic).map(|plan| self.participants(plan));
-        let claim = Claim { key, digest, plan, participants, producer_id };
+        let claim =
+            Claim { key, digest, plan, participants, producer_id, former_digest, closes_table: false };
 
         self.asked = Asked::Claim;
         Step::Ask(Box::new(Action::Claim(Box::new(claim)).on(&key.name())))
@@ -177,7 +181,7 @@ impl Attempt {
     /// Takes the outcome of [`Step::Ask`].
     pub fn coordinator_replied(&mut self, reply: Result<Reply, Error>) -> Step {
         let asked = std::mem::replace(&mut self.asked, Asked::Claim);
-        let KeyStatus { call, ending } = match (reply, &asked) {
+        let KeyStatus { call, ending, .. } = match (reply, &asked) {
             (Ok(Reply::Key(status)), _) => *status,
             (Ok(_), _) => return Step::Respond(Err(Error::WRONG_REPLY)),
             (Err(_), Asked::Failure(error)) => return self.fail(error.clone()),
@@ -188,7 +192,8 @@ impl Attempt {
         };
 
         // After an abort, the key may be that of other records by now.
-        let call = call.filter(|call| matches!(asked, Asked::Claim) || call.digest == self.call.digest);
+        let is_own = |digest| digest == self.call.digest || Some(digest) == self.call.former_digest;
+        let call = call.filter(|call| matches!(asked, Asked::Claim) || is_own(call.digest));
         if let Some(call) = &call {
             let is_known = call.is_complete || call.is_repeated || call.plan.stored_count() > 0;
             self.is_repeat.get_or_insert(is_known);

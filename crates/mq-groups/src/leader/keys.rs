@@ -5,6 +5,9 @@
 //! producer. An attempt that has all offsets *settles* the call, and later ones are answered from here.
 //!
 //! An atomic call also has a transaction, under the key's name. The entry that commits it completes the call.
+//!
+//! From level 16, partitions keep the keys of calls that are not atomic. A broker first *closes* the table to such calls, so that
+//! a broker with older metadata cannot store a call here that a partition has too.
 
 mod idle_producers;
 mod pace;
@@ -12,13 +15,14 @@ mod pace;
 use super::draft::Draft;
 use super::transactions::{begin_for_call, decide_for_call, ending_of, info_of, time_out};
 use idle_producers::IdleProducers;
-use mq_model::api::{Error, invalid};
+use mq_model::api::{Error, RETRY_SOON_MS, invalid};
 use mq_model::groups::facts::{Fact, KeyClock, KeyStored};
 use mq_model::groups::keys::{
     Claim, ClaimOutcome, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall, PlannedBatch, Settle,
     Settlement,
 };
 use mq_model::groups::{Marker, Producer, TransactionPhase};
+use mq_model::keys::reused_key;
 use mq_model::shares::Warning;
 use mq_types::planted;
 use pace::Pace;
@@ -75,6 +79,10 @@ impl KeyRules {
     /// A reply that has neither a producer, a complete call nor an ending asks for a new producer id.
     pub(crate) fn claim(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
         draft.check_image()?;
+        if claim.closes_table && draft.state.keys.closed_at_ms == 0 {
+            let now_ms = self.now_ms(draft);
+            draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms: 0, closed_at_ms: now_ms }));
+        }
         let known = draft.state.keys.get(claim.key);
 
         if let Some(transaction) = info_of(draft, name) {
@@ -91,18 +99,18 @@ impl KeyRules {
 
         let ending = ending_of(draft, name);
         if ending.is_some() && !known.as_ref().is_some_and(|call| call.is_complete) {
-            return Ok(KeyStatus { call: None, ending });
+            return Ok(KeyStatus { call: None, ending, is_drained: false });
         }
 
+        let is_same = |digest| digest == claim.digest || Some(digest) == claim.former_digest;
         let call = match known {
-            Some(call) if call.digest != claim.digest && !planted!("other_records_get_first_answer") => {
-                let problem = "it was used for other records or offsets; give each call a key of its own";
-                return Err(invalid("idempotency_key", problem));
+            Some(call) if !is_same(call.digest) && !planted!("other_records_get_first_answer") => {
+                return Err(reused_key());
             }
             Some(call) => Some(self.claim_again(draft, call, claim)),
             None => self.claim_first(draft, name, claim)?,
         };
-        Ok(KeyStatus { call, ending })
+        Ok(KeyStatus { call, ending, is_drained: draft.state.keys.is_drained() })
     }
 
     fn claim_first(
@@ -111,8 +119,14 @@ impl KeyRules {
         name: &str,
         claim: Claim,
     ) -> Result<Option<KeyedCall>, Error> {
-        let Claim { key, digest, plan, participants, producer_id } = claim;
+        let Claim { key, digest, plan, participants, producer_id, .. } = claim;
         let Some(plan) = plan else { return Ok(None) };
+        if participants.is_none() && draft.state.keys.closed_at_ms > 0 && !planted!("closed_table_takes_keys")
+        {
+            let problem =
+                "the cluster's level has been raised, and this broker is about to learn that".to_owned();
+            return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
+        }
         let Some(producer) = self.idle.peek(producer_id) else { return Ok(None) };
 
         let call = KeyedCall {
@@ -183,7 +197,7 @@ impl KeyRules {
             }
             (_, None) => {}
         }
-        KeyStatus { call: draft.state.keys.get(key), ending: ending_of(draft, name) }
+        KeyStatus { call: draft.state.keys.get(key), ending: ending_of(draft, name), is_drained: false }
     }
 
     /// All batches of a call that is not atomic are stored.
@@ -224,7 +238,7 @@ impl KeyRules {
         let Some(oldest_ms) = keys.oldest_ms() else { return };
         let expired_before_ms = now_ms.saturating_sub(draft.options.key_window_ms);
         if oldest_ms + EXPIRY_DELAY_MS < expired_before_ms || keys.clock_ms + CLOCK_INTERVAL_MS <= now_ms {
-            draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms }));
+            draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms, closed_at_ms: 0 }));
             draft.end_decision();
         }
     }

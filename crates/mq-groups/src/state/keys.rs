@@ -26,6 +26,8 @@ pub(crate) struct Keys {
     held: Held,
     /// The latest time that any fact has.
     pub(crate) clock_ms: u64,
+    /// See [`KeyClock::closed_at_ms`].
+    pub(crate) closed_at_ms: u64,
 }
 
 /// The memory of all keys.
@@ -65,6 +67,12 @@ impl Keys {
         self.by_age.first().map(|(at_ms, _)| *at_ms).into_iter().chain(self.packed.oldest_ms()).min()
     }
 
+    /// See [`mq_model::groups::keys::KeyStatus::is_drained`].
+    pub(crate) fn is_drained(&self) -> bool {
+        let has_earlier_call = self.by_age.first().is_some_and(|(at_ms, _)| *at_ms <= self.closed_at_ms);
+        self.closed_at_ms > 0 && !has_earlier_call && self.packed.len() == 0
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         self.held.size_bytes
     }
@@ -101,7 +109,7 @@ impl Keys {
     /// The facts that build this state from nothing. A snapshot has only the kinds of facts that the log has had, so it stays
     /// readable at the cluster's level.
     pub(crate) fn facts(&self) -> impl Iterator<Item = Fact> {
-        let clock = KeyClock { now_ms: self.clock_ms, expired_before_ms: 0 };
+        let clock = KeyClock { now_ms: self.clock_ms, expired_before_ms: 0, closed_at_ms: self.closed_at_ms };
         let clock = (self.clock_ms > 0).then_some(Fact::KeyClock(clock));
         let calls = self.calls.values().map(|encoded| Fact::KeyedCall(Box::new(decode(encoded))));
         let calls = calls.filter(|_| !mq_types::planted!("snapshot_without_keys"));
@@ -138,6 +146,7 @@ impl Keys {
 
     fn advance(&mut self, clock: KeyClock) {
         self.clock_ms = self.clock_ms.max(clock.now_ms);
+        self.closed_at_ms = self.closed_at_ms.max(clock.closed_at_ms);
         while let Some(&(at_ms, key)) = self.by_age.first()
             && at_ms < clock.expired_before_ms
         {

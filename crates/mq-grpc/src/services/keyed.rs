@@ -81,7 +81,7 @@ pub(super) async fn produce_with_key(
     keyed.timeout = keyed.timeout.min(timeout(&call.shared.limits, request.timeout_ms)?);
     keyed.topics.push(to.topic.clone());
     add_records(&mut keyed, 0, request.records, request.partition.as_slice())?;
-    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
+    let answer = call.broker.keyed().produce(keyed).await.map_err(counted)?;
 
     let mut partitions = produced_partitions(&answer, &named);
     join_all(partitions.iter_mut().map(|produced| add_bounds(call, &to, produced))).await;
@@ -137,13 +137,25 @@ pub(super) async fn produce_once(
     header_key: Result<String, Error>,
 ) -> Answer<v1::ProduceOnceResponse> {
     call.hold_after_pause().await;
-    let mut keyed = begin(call, request.idempotency_key, header_key?, request.compression, time_left)?;
-    keyed.topics.push(topic_name(request.topic)?);
-    add_records(&mut keyed, 0, request.records, &request.partitions)?;
+    let keyed = once_call(call, request, time_left, header_key?)?;
+    Ok(once_response(&call.broker.keyed().produce(keyed).await.map_err(counted)?))
+}
 
-    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
-    let (partitions, offsets) = places(&answer);
-    Ok(v1::ProduceOnceResponse { partitions, offsets, is_repeat: answer.is_repeat })
+pub(super) fn once_call(
+    call: &Call,
+    request: v1::ProduceOnceRequest,
+    time_left: Option<Duration>,
+    header_key: String,
+) -> Result<KeyedProduce, Error> {
+    let mut keyed = begin(call, request.idempotency_key, header_key, request.compression, time_left)?;
+    keyed.topics = vec![topic_name(request.topic)?];
+    add_records(&mut keyed, 0, request.records, &request.partitions)?;
+    Ok(keyed)
+}
+
+pub(super) fn once_response(answer: &KeyedAnswer) -> v1::ProduceOnceResponse {
+    let (partitions, offsets) = places(answer);
+    v1::ProduceOnceResponse { partitions, offsets, is_repeat: answer.is_repeat }
 }
 
 pub(super) async fn produce_atomic(
@@ -166,7 +178,7 @@ pub(super) async fn produce_atomic(
         add_records(&mut keyed, topic, write.records, &write.partitions)?;
     }
 
-    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
+    let answer = call.broker.keyed().produce(keyed).await.map_err(counted)?;
     let (partitions, offsets) = places(&answer);
     Ok(v1::ProduceAtomicResponse { partitions, offsets, is_repeat: answer.is_repeat })
 }
@@ -214,7 +226,9 @@ fn add_records(
         return Err(invalid("partitions", problem));
     }
 
-    keyed.records.reserve(records.len());
+    if keyed.records.is_empty() {
+        keyed.records.reserve_exact(records.len());
+    }
     for (index, record) in records.into_iter().enumerate() {
         let partition = match partitions.get(index).or(partitions.first()).copied() {
             None | Some(-1) => None,

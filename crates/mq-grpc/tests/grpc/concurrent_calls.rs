@@ -1,9 +1,7 @@
 //! Small calls that arrive together share their work, and each still gets its own answer.
 
 use crate::keyed::once;
-use crate::running::{
-    Connected, assert_refused, at_offset, from, record, serve, start, start_three, to_partition,
-};
+use crate::running::{Connected, assert_refused, at_offset, from, record, start, start_three, to_partition};
 use futures::future::join_all;
 use mq_proto::v1;
 use mq_types::batch::next_batch;
@@ -13,7 +11,7 @@ const CALLS_COUNT: usize = 200;
 
 impl Connected {
     /// The `count` values of partition 0 by their offsets, and the number of its batches. A follower may return them in parts.
-    async fn values_and_batches_count(&self, topic: &str, count: usize) -> (Vec<String>, usize) {
+    pub(crate) async fn values_and_batches_count(&self, topic: &str, count: usize) -> (Vec<String>, usize) {
         let (mut values, mut batches_count) = (Vec::new(), 0);
         while values.len() < count {
             let partitions = vec![from(topic, 0, at_offset(values.len() as i64))];
@@ -80,7 +78,7 @@ async fn a_call_that_the_partition_refuses_fails_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reused_key_fails_alone_and_repeats_get_their_first_answers_before_they_are_settled() {
+async fn a_reused_key_fails_alone_and_repeats_get_their_first_answers() {
     let brokers = start_three().await;
     brokers[0].create("t", 1).await;
     let send_all = async |broker: &Connected, value_of: fn(usize) -> String| {
@@ -112,21 +110,13 @@ async fn a_reused_key_fails_alone_and_repeats_get_their_first_answers_before_the
     }
 }
 
-/// A shared request that is refused falls back to single claims, which still work. Only the table shows the difference: its
-/// keys are then never settled, and take four times the memory.
 #[tokio::test]
-async fn claims_take_settlements_along_so_that_a_small_table_holds_many_keys() {
-    const WAVE_CALLS_COUNT: usize = 100;
-    const WAVES_COUNT: usize = 16;
-    let broker = mq_testkit::start(&|broker| broker.groups.key_bytes_max = 64 << 10).await;
-    let running = serve(broker, mq_port::Limits::default()).await;
+async fn calls_with_keys_share_their_batches() {
+    let running = start().await;
     running.create("t", 1).await;
+    let send = async |call| running.producer().produce_once(once(&format!("k{call}"), "t", &["v"])).await;
+    assert!(join_all((0..CALLS_COUNT).map(send)).await.iter().all(Result::is_ok));
 
-    for wave in 0..WAVES_COUNT {
-        let send =
-            async |call| running.producer().produce_once(once(&format!("k{wave}-{call}"), "t", &["v"])).await;
-        for answer in join_all((0..WAVE_CALLS_COUNT).map(send)).await {
-            answer.unwrap_or_else(|status| panic!("wave {wave}: {status}"));
-        }
-    }
+    let (_, batches_count) = running.values_and_batches_count("t", CALLS_COUNT).await;
+    assert!(batches_count < CALLS_COUNT, "each call has its own batch");
 }

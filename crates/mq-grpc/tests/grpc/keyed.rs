@@ -58,7 +58,7 @@ impl Connected {
     }
 
     /// The committed records of a topic, each with its partition and offset.
-    async fn placed(&self, topic: &str) -> Vec<(i32, i64, String)> {
+    pub(crate) async fn placed(&self, topic: &str) -> Vec<(i32, i64, String)> {
         let stop = Some(crate::running::at_anchor(v1::Anchor::Latest));
         let request = v1::ReadRequest { topic: topic.into(), stop, ..Default::default() };
         let mut responses = self.consumer().read(request).await.expect("the topic exists").into_inner();
@@ -136,18 +136,19 @@ async fn attempts_that_run_together_store_their_records_once() {
 }
 
 #[tokio::test]
-async fn the_key_of_other_records_is_refused_but_not_that_of_another_user() {
+async fn the_key_of_other_records_is_refused_but_not_that_of_another_topic_or_user() {
     let running = start().await;
     running.create("t", 1).await;
     running.create("u", 1).await;
     running.once(&once("k", "t", &["a"])).await.unwrap();
 
-    for other in [once("k", "t", &["b"]), once("k", "t", &["a", "a"]), once("k", "u", &["a"])] {
+    for other in [once("k", "t", &["b"]), once("k", "t", &["a", "a"])] {
         let refused = running.once(&other).await.unwrap_err();
         assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
         assert!(refused.message().contains("used for other records"), "{refused}");
     }
     assert_eq!(running.stored("t").await, ["a"]);
+    assert!(!running.once(&once("k", "u", &["a"])).await.unwrap().is_repeat);
 
     running.enforce().await;
     for (user, offset) in [("ada", 1), ("bob", 2)] {
@@ -158,32 +159,65 @@ async fn the_key_of_other_records_is_refused_but_not_that_of_another_user() {
 }
 
 #[tokio::test]
-async fn a_repeat_may_differ_in_its_tracing_headers_and_in_no_others() {
+async fn a_repeat_may_differ_in_its_delay_and_its_tracing_headers_and_in_no_others() {
     let running = start().await;
     running.create("t", 1).await;
-    let with_header = |key: &str, value: &'static str| {
+    let is_repeat = async |is_atomic, key: &str, value: &'static str| {
+        let headers = vec![v1::Header { key: key.to_owned(), value: Some(value.into()) }];
+        if is_atomic {
+            let mut request = atomic("atomic", &[("t", "b")]);
+            request.writes[0].records[0].headers = headers;
+            return running.atomic(&request).await.map(|answer| answer.is_repeat).ok();
+        }
         let mut request = once("k", "t", &["a"]);
-        request.records[0].headers.push(v1::Header { key: key.to_owned(), value: Some(value.into()) });
-        request
+        request.records[0].headers = headers;
+        running.once(&request).await.map(|answer| answer.is_repeat).ok()
     };
-    running.once(&with_header("traceparent", "first")).await.unwrap();
 
-    for key in ["traceparent", "tracestate", "baggage"] {
-        assert!(running.once(&with_header(key, "second")).await.unwrap().is_repeat);
+    for is_atomic in [false, true] {
+        assert_eq!(is_repeat(is_atomic, "mq-deliver-at", "1769860800000").await, Some(false));
+        for key in ["mq-deliver-at", "traceparent", "tracestate", "baggage"] {
+            assert_eq!(is_repeat(is_atomic, key, "1769860800001").await, Some(true), "{key}");
+        }
+        assert_eq!(is_repeat(is_atomic, "customer", "second").await, None);
     }
-    running.once(&with_header("customer", "second")).await.unwrap_err();
-    assert_eq!(running.stored("t").await, ["a"]);
+    assert_eq!(running.stored("t").await, ["a", "b"]);
 }
 
 #[tokio::test]
-async fn a_repeat_does_not_claim_that_a_new_topic_of_the_same_name_has_its_records() {
+async fn a_repeat_is_stored_in_a_new_topic_of_the_same_name() {
     let running = start().await;
     running.create("t", 1).await;
     running.once(&once("k", "t", &["a"])).await.unwrap();
 
     running.delete("t").await;
     running.create("t", 1).await;
-    assert_eq!(reason(&running.once(&once("k", "t", &["a"])).await.unwrap_err()), "TOPIC_ID_MISMATCH");
+    assert!(!running.once(&once("k", "t", &["a"])).await.unwrap().is_repeat);
+    assert_eq!(running.stored("t").await, ["a"]);
+}
+
+#[tokio::test]
+async fn keyless_records_are_found_again_however_often_the_topic_grows() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let request = |number: usize| v1::ProduceOnceRequest {
+        records: vec![record(None, &number.to_string())],
+        ..once(&number.to_string(), "t", &[])
+    };
+
+    let mut answers = Vec::new();
+    for partition_count in [2, 5, 6, 7] {
+        for number in answers.len()..answers.len() + 20 {
+            let answer = running.once(&request(number)).await.unwrap();
+            answers.push(v1::ProduceOnceResponse { is_repeat: !answer.is_repeat, ..answer });
+        }
+        running.add_partitions("t", partition_count).await;
+        for (number, answer) in answers.iter().enumerate() {
+            assert_eq!(running.once(&request(number)).await.unwrap(), *answer);
+        }
+    }
+    assert_eq!(running.stored("t").await.len(), answers.len());
+    assert!(answers.iter().any(|answer| answer.partitions[0] >= 2), "{answers:?}");
 }
 
 #[tokio::test]
@@ -235,8 +269,13 @@ async fn records_beyond_one_batch_keep_their_order() {
     let large = LETTERS.map(|letter| letter.repeat(400));
     let request = once("k", "t", &large.each_ref().map(String::as_str));
 
-    for _ in 0..2 {
+    // The repeats divide the records into other batches.
+    for size_bytes in ["3000", "9000", "2000"] {
         assert_eq!(running.once(&request).await.unwrap().offsets, Vec::from_iter(0..8));
+        let set = [("max.message.bytes".to_owned(), size_bytes.to_owned())].into();
+        let scope = v1::ConfigScope::Topic.into();
+        let change = v1::AlterConfigsRequest { scope, name: "t".into(), set, ..Default::default() };
+        running.admin().alter_configs(change).await.unwrap();
     }
     assert_eq!(running.stored("t").await, large);
 }
@@ -266,7 +305,7 @@ async fn a_repeat_stores_what_a_full_queue_has_refused_even_after_partitions_wer
     running.add_partitions("t", 5).await;
     configure("1000").await;
     let answer = running.once(&request).await.unwrap();
-    assert!(answer.partitions.iter().all(|partition| *partition < 2), "{answer:?}");
+    assert!(answer.is_repeat);
 
     let mut stored = running.stored("t").await;
     stored.retain(|value| value != "x");
@@ -354,7 +393,7 @@ async fn produce_with_a_key_answers_as_without_one_and_stores_once() {
     }
 
     for (request, refusal) in [
-        (to("t"), "INVALID_REQUEST"),
+        (v1::ProduceRequest { records: vec![record(Some("a"), "other")], ..to("u") }, "INVALID_REQUEST"),
         (v1::ProduceRequest { topic_id, ..to("t") }, "TOPIC_ID_MISMATCH"),
         (
             v1::ProduceRequest { partition: Some(0), expected_next_offset: Some(99), ..to("u") },

@@ -27,7 +27,8 @@ pub(super) fn definitions() -> impl Iterator<Item = &'static ConfigDef> {
 pub(super) fn default_value(call: &Call, definition: &ConfigDef, replica_count: usize) -> String {
     match definition.name {
         "min.insync.replicas" => (replica_count / 2 + 1).to_string(),
-        "segment.bytes" => call.broker.settings().segment_bytes_default.to_string(),
+        "segment.bytes" => call.broker.settings().topic_defaults.segment_bytes.to_string(),
+        "idempotency.window.ms" => call.broker.settings().topic_defaults.key_window_ms.to_string(),
         _ => shown(definition, &definition.default_value()),
     }
 }

@@ -16,6 +16,7 @@ pub use retry::{NO_LEADER_RETRY_MS, RETRY_SOON_MS};
 pub use size_limit::SizeLimit;
 pub use typed::{GroupCall, QueueCall};
 
+use crate::keys::{FindKeys, FoundKeys};
 use crate::{controller, groups, queues};
 use mq_types::batch::ValidatedBatch;
 use mq_types::{BrokerId, Offset, QuorumId, Term};
@@ -48,6 +49,8 @@ pub enum Durability {
 pub enum Request {
     /// Append a batch to a partition.
     Produce(Produce),
+    /// Look up idempotency keys in a partition.
+    FindKeys(FindKeys),
     /// Confirm that this replica still leads, and return the partition's present high watermark.
     ReadIndex {
         /// The partition's quorum.
@@ -146,6 +149,7 @@ impl Request {
     pub fn quorum(&self) -> QuorumId {
         match self {
             Request::Produce(Produce { quorum, .. })
+            | Request::FindKeys(FindKeys { quorum, .. })
             | Request::ReadIndex { quorum }
             | Request::Mark { quorum, .. }
             | Request::Producers { quorum }
@@ -183,6 +187,8 @@ pub type Outcome = Result<Reply, Error>;
 pub enum Reply {
     /// The reply to [`Request::Produce`].
     Produced(Produced),
+    /// The reply to [`Request::FindKeys`].
+    FoundKeys(FoundKeys),
     /// The reply to [`Request::ReadIndex`].
     ReadIndex {
         /// The log start: the first offset that can still be read.

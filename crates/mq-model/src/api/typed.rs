@@ -94,6 +94,7 @@ calls! {
 
 contents!(Reply {
     Produced(Produced),
+    FoundKeys(crate::keys::FoundKeys),
     Producers(Vec<ProducerState>),
     Controller(controller::Reply),
     Group(groups::Reply),

@@ -34,6 +34,10 @@ configs! {
     DURABILITY = "durability": Choice { choices: &["majority_fsync", "quorum_fsync"] },
         "When a record is committed. majority_fsync: when a majority of the replicas have synced it to disk. \
          quorum_fsync is the former name of majority_fsync.";
+    IDEMPOTENCY_WINDOW_MS = "idempotency.window.ms":
+        Number { default: 300_000, smallest: 120_000, largest: 86_400_000 },
+        "How long a partition remembers the idempotency key of a call that is not atomic, in milliseconds. The default \
+         is the broker's groups.idempotency_window.";
     LOCAL_RETENTION_BYTES = "local.retention.bytes": Number { default: -2, smallest: -2, largest: i64::MAX },
         "How much of a tiered partition is retained on local disk after upload to the object store, in bytes. -2: \
          1 GiB. -1: no limit.";
@@ -114,6 +118,24 @@ pub struct TopicConfig {
     pub deletes_acked: bool,
     /// `None`: the topic is not tiered.
     pub tiering: Option<Tiering>,
+    /// For how long a partition remembers an idempotency key, in ms; `None`: each broker's own default.
+    pub key_window_ms: Option<u64>,
+}
+
+/// The defaults that a broker takes from its own settings.
+#[derive(Clone, Copy, Debug)]
+pub struct BrokerDefaults {
+    /// The default of `segment.bytes`.
+    pub segment_bytes: u64,
+    /// The default of `idempotency.window.ms`.
+    pub key_window_ms: u64,
+}
+
+impl BrokerDefaults {
+    fn of(self, key: &ConfigDef) -> Option<String> {
+        let defaults = [(&SEGMENT_BYTES, self.segment_bytes), (&IDEMPOTENCY_WINDOW_MS, self.key_window_ms)];
+        defaults.iter().find(|(known, _)| known.name == key.name).map(|(_, value)| value.to_string())
+    }
 }
 
 /// The values in force for a tiered topic.
@@ -318,30 +340,27 @@ impl TopicConfig {
     }
 
     /// The configs of a topic with the values in force: all that have an effect, and then the others that are set.
-    /// `segment_bytes_default` is the broker's default for `segment.bytes`.
-    pub fn describe(topic: &Topic, segment_bytes_default: u64) -> Vec<ConfigEntry> {
+    pub fn describe(topic: &Topic, defaults: BrokerDefaults) -> Vec<ConfigEntry> {
         let kept = KEPT.iter().filter(|key| key.own_value(&topic.configs).is_some());
         CONFIGS
             .iter()
             .copied()
             .chain(kept)
             .map(|key| {
-                let own_default = (key.name == SEGMENT_BYTES.name).then(|| segment_bytes_default.to_string());
                 let inherited = key.own_value(Sources::of(topic).defaults_of(key)).cloned();
-                key.describe(&topic.configs, inherited.or(own_default))
+                key.describe(&topic.configs, inherited.or(defaults.of(key)))
             })
             .collect()
     }
 
     /// The cluster's defaults in the same way. `source_is_topic` then says that an operator has set one.
-    pub fn describe_defaults(set: &BTreeMap<String, String>, segment_bytes_default: u64) -> Vec<ConfigEntry> {
-        let built_in =
-            |key: &ConfigDef| (key.name == SEGMENT_BYTES.name).then(|| segment_bytes_default.to_string());
-        CONFIGS.iter().map(|key| key.describe(set, built_in(key))).collect()
+    pub fn describe_defaults(set: &BTreeMap<String, String>, defaults: BrokerDefaults) -> Vec<ConfigEntry> {
+        CONFIGS.iter().map(|key| key.describe(set, defaults.of(key))).collect()
     }
 
     fn read(configs: Sources<'_>) -> TopicConfig {
         let unsigned = |key: &ConfigDef| u64::try_from(configs.number(key)).ok();
+        let if_set = |key: &ConfigDef| key.own_value(configs.of_key(key))?.parse().ok();
         let policy = configs.choice(&CLEANUP_POLICY);
         let deletes = policy.contains("delete");
         // "producer" is no codec, and parsing it would allocate an error for every batch.
@@ -361,9 +380,8 @@ impl TopicConfig {
             retention_ms: if deletes { age_limit_ms } else { None },
             is_retention_set: configs.of_key(&RETENTION_MS).contains_key(RETENTION_MS.name),
             group_retention_ms: age_limit_ms,
-            segment_bytes: SEGMENT_BYTES
-                .own_value(configs.of_key(&SEGMENT_BYTES))
-                .and_then(|value| value.parse().ok()),
+            segment_bytes: if_set(&SEGMENT_BYTES),
+            key_window_ms: if_set(&IDEMPOTENCY_WINDOW_MS),
             segment_ms: configs.number(&SEGMENT_MS),
             deletes_acked: policy.contains("acked"),
             tiering: TopicConfig::is_tiered(configs.own).then(|| Tiering::read(configs)),

@@ -63,6 +63,7 @@ impl Restore {
                 .filter(|_| !self.is_renaming())
                 .cloned()
                 .map(Box::new),
+            earlier_partition_counts: saved.earlier_partition_counts.clone(),
             base_term: term_after_restore(known_term.unwrap_or_default()).0,
         }
     }

@@ -33,6 +33,8 @@ pub struct Topic {
     pub restored: Option<Arc<super::Restored>>,
     /// The isolated AMQP queue that has left the topic behind, and whose rules still apply.
     pub isolated_for: Option<Arc<super::QueueName>>,
+    /// The numbers of partitions by which keyed calls may have been routed before, ascending.
+    pub earlier_partition_counts: Vec<u32>,
 }
 
 /// A partition of a topic.

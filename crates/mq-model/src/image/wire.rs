@@ -222,6 +222,7 @@ impl From<&Topic> for TopicWire {
             charged_to: topic.charged_to.clone(),
             restored: topic.restored.as_deref().cloned(),
             isolated_for: topic.isolated_for.as_deref().cloned(),
+            earlier_partition_counts: topic.earlier_partition_counts.clone(),
             defaults: BTreeMap::new(),
         }
     }
@@ -257,6 +258,7 @@ impl TryFrom<TopicWire> for Topic {
             charged_to: wire.charged_to,
             restored: wire.restored.map(Arc::new),
             isolated_for: wire.isolated_for.map(Arc::new),
+            earlier_partition_counts: wire.earlier_partition_counts,
         })
     }
 }

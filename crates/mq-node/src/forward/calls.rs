@@ -9,6 +9,7 @@ mod connections;
 mod delete_records;
 mod direct_reply;
 mod fetch;
+mod find_keys;
 mod find_leader;
 mod find_offset;
 mod get_bounds;
@@ -29,6 +30,7 @@ pub use change_metadata::ChangeMetadata;
 pub(crate) use check_store::CheckStore;
 pub(crate) use delete_records::DeleteRecords;
 pub(crate) use fetch::Fetch;
+pub use find_keys::FindKeys;
 pub(crate) use find_leader::FindLeader;
 pub(crate) use find_offset::FindOffset;
 pub(crate) use get_bounds::GetBounds;
@@ -86,6 +88,7 @@ calls! {
     DeleteRecords: DeleteRecords => DeletedBefore,
     DirectReply: DirectReply => HasAddress,
     Fetch: Fetch => Fetched,
+    FindKeys: FindKeys => FoundKeys,
     FindLeader: FindLeader => Leader,
     FindOffset: FindOffset => Found,
     GetBounds: GetBounds => Bounds,

@@ -7,7 +7,8 @@
 use super::{Footprint, MemoryLimit, MemoryPool};
 use crate::shards::inbox::Inboxes;
 use mq_engine::Input;
-use mq_model::pressure::{Pressure, StateBytes};
+use mq_model::keys::Pace;
+use mq_model::pressure::{Pressure, StateBytes, StateKind};
 use mq_types::{BrokerId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -122,9 +123,15 @@ impl Alarm {
 }
 
 /// Runs until it is cancelled.
-pub(crate) async fn run(memory: MemoryPool, probe: Option<MemoryProbe>, inboxes: Inboxes) {
+pub(crate) async fn run(
+    memory: MemoryPool,
+    probe: Option<MemoryProbe>,
+    inboxes: Inboxes,
+    key_window_ms: u64,
+) {
     let (limit, mut alarm) = (memory.limit(), Alarm::default());
     let mut logged_at: Option<Instant> = None;
+    let (began, mut key_pace) = (Instant::now(), Pace::default());
     loop {
         tokio::time::sleep(INTERVAL).await;
         let before = memory.reading();
@@ -137,7 +144,11 @@ pub(crate) async fn run(memory: MemoryPool, probe: Option<MemoryProbe>, inboxes:
             reading.footprint = probe.as_ref().and_then(|measure| measure());
         }
 
-        reading.pressure = limit.state_limits().pressure(reading.state);
+        let mut limits = limit.state_limits();
+        let (used_bytes, now_ms) = (reading.state[StateKind::Keys], began.elapsed().as_millis() as u64);
+        limits.bytes[StateKind::Keys] =
+            key_pace.ceiling_bytes(used_bytes, limits.bytes[StateKind::Keys], key_window_ms, now_ms);
+        reading.pressure = limits.pressure(reading.state);
         if alarm.is_raised(reading.is_high(limit), Instant::now()) {
             reading.pressure = reading.pressure.with(Pressure::ALARM);
         }

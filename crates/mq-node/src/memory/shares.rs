@@ -61,6 +61,8 @@ pub const fn state_parts(kind: StateKind) -> Option<usize> {
         StateKind::Groups => Some(80),
         // Refusing records is drastic, so these lists may take all that the other kinds leave.
         StateKind::Segments => None,
+        // With 4 GiB, enough for 50,000 keys a second through the default window.
+        StateKind::Keys => Some(48),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::replicas::append::{Append, push_record};
 use mq_auth::Session;
 use mq_model::api::{Acks, Error, Produced};
 use mq_model::config::TopicConfig;
-use mq_types::batch::{BatchBuilder, Provenance};
+use mq_types::batch::{BatchBuilder, CallKeys, Provenance};
 use mq_types::{Batch, Compression, ErrorReason, QuorumId};
 use std::sync::Arc;
 
@@ -43,7 +43,8 @@ impl Joiner {
 }
 
 impl Carrier for Joiner {
-    type Lane = QuorumId;
+    /// The partition, and for keyed batches the number of partitions by which they were routed.
+    type Lane = (QuorumId, Option<u32>);
     type Call = Append;
     /// `None`: nothing was appended, and the call should try alone.
     type Outcome = Option<Result<Produced, Error>>;
@@ -56,7 +57,7 @@ impl Carrier for Joiner {
         TopicConfig::of(&first.partition.topic).max_message_bytes.min(JOINED_BYTES_MAX as u64) as usize
     }
 
-    async fn carry(&self, quorum: &QuorumId, appends: Vec<Append>) -> Vec<Self::Outcome> {
+    async fn carry(&self, (quorum, _): &Self::Lane, appends: Vec<Append>) -> Vec<Self::Outcome> {
         let record_counts = Vec::from_iter(appends.iter().map(|append| append.batch.record_count()));
         let Some(joined) = join(appends) else { return vec![None; record_counts.len()] };
 
@@ -78,7 +79,11 @@ fn join(mut appends: Vec<Append>) -> Option<Append> {
 
     let deadline = appends.iter().map(|append| append.deadline).max()?;
     let batch = join_batches(appends.iter().map(|append| &append.batch))?;
-    Some(Append { batch, deadline, ..appends.pop()? })
+    let call_keys = appends[0].call_keys.as_ref().map(|first| {
+        let keys = appends.iter().flat_map(|append| &append.call_keys).flat_map(|it| it.keys.iter().copied());
+        Arc::new(CallKeys { keys: keys.collect(), partition_count: first.partition_count })
+    });
+    Some(Append { batch, deadline, call_keys, ..appends.pop()? })
 }
 
 fn join_batches<'a>(batches: impl Iterator<Item = &'a Batch> + Clone) -> Option<Batch> {

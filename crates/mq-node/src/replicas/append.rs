@@ -7,10 +7,11 @@ use crate::replicas::Replicas;
 use mq_model::api::{self, Error, Produced, SizeLimit};
 use mq_model::config::TopicConfig;
 use mq_types::batch::{
-    Batch, BatchBuilder, BatchError, NewRecord, Provenance, PushError, Record, TransactionPart,
+    Batch, BatchBuilder, BatchError, CallKeys, NewRecord, Provenance, PushError, Record, TransactionPart,
     ValidateOptions, ValidatedBatch, validate_with_gaps,
 };
 use mq_types::{Compression, Offset, Term};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -42,6 +43,8 @@ pub struct Append {
     pub transaction: Option<i32>,
     /// What its producer and its coordinator have said about the batch.
     pub provenance: Provenance,
+    /// The idempotency keys that the partition is to remember with the batch.
+    pub call_keys: Option<Arc<CallKeys>>,
 }
 
 impl Replicas {
@@ -75,7 +78,7 @@ impl Replicas {
             permits => (permits?, batch),
         };
         self.check_running()?;
-        let batch = batch.with_provenance(append.provenance);
+        let batch = batch.with_provenance(append.provenance).with_call_keys(append.call_keys);
         let produce = api::Produce { quorum, batch, acks, expected_next_offset: append.expected_next_offset };
         let submitted = self
             .views

@@ -13,6 +13,7 @@
 
 mod attributes;
 mod builder;
+mod call_keys;
 mod error;
 mod headers;
 mod marker;
@@ -26,6 +27,7 @@ mod varint;
 
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, PushError};
+pub use call_keys::{CallKey, CallKeys, KeyHash};
 pub use error::{BatchError, RecordError, RecordField};
 pub use marker::TransactionPart;
 pub use producer::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};

@@ -7,11 +7,12 @@ mod slice;
 
 use super::record::{self, RecordReader};
 use super::records::decompression_error;
-use super::{Batch, BatchError, Provenance, RecordError};
+use super::{Batch, BatchError, CallKeys, Provenance, RecordError};
 use crate::timestamp::{NO_TIMESTAMP, is_timestamp_ms};
 use crate::{Compression, Offset, crc32c::crc32c};
 use std::io::{self, BufRead};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// The memory of a decoded header, with the spare room of its list. In a batch, an empty header takes two bytes.
 const DECODED_HEADER_BYTES: usize = 128;
@@ -41,6 +42,7 @@ pub struct ValidatedBatch {
     records: CheckedRecords,
     transaction: Option<i32>,
     provenance: Provenance,
+    call_keys: Option<Arc<CallKeys>>,
 }
 
 /// What the check of a batch has learned about its records.
@@ -94,6 +96,17 @@ impl ValidatedBatch {
     /// See [`ValidatedBatch::with_provenance`].
     pub fn provenance(&self) -> Provenance {
         self.provenance
+    }
+
+    /// Adds the idempotency keys that the partition is to remember with the batch.
+    #[must_use]
+    pub fn with_call_keys(self, call_keys: Option<Arc<CallKeys>>) -> ValidatedBatch {
+        ValidatedBatch { call_keys, ..self }
+    }
+
+    /// See [`ValidatedBatch::with_call_keys`].
+    pub fn call_keys(&self) -> Option<&Arc<CallKeys>> {
+        self.call_keys.as_ref()
     }
 }
 
@@ -169,7 +182,13 @@ fn check_batch(
     }
     let records = check_records(batch, compression, options)?;
     assert!(batch.record_count() > 0 || batch.is_padding(), "only padding has no records");
-    Ok(ValidatedBatch { batch: batch.clone(), records, transaction, provenance: Provenance::default() })
+    Ok(ValidatedBatch {
+        batch: batch.clone(),
+        records,
+        transaction,
+        provenance: Provenance::default(),
+        call_keys: None,
+    })
 }
 
 fn check_records(

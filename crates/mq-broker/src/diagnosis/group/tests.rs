@@ -25,6 +25,7 @@ fn a_member_is_stuck_only_if_it_has_had_records_and_time_to_commit_them() {
     let topic = Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".into(),

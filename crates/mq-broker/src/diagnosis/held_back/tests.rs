@@ -11,6 +11,7 @@ fn held_for(age_ms: i64) -> HeldBack {
     let topic = Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".into(),

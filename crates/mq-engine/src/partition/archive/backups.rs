@@ -17,6 +17,11 @@ use mq_types::{Offset, Term};
 const HOLD_MS_MAX: u64 = 120_000;
 const DELETION_WAIT_MS_MAX: u64 = 3_000;
 
+/// How many idempotency keys of a topic a backup has. Each manifest repeats them, and the controller's leader holds it in memory.
+const TOPIC_KEYS_MAX_COUNT: usize = 1 << 20;
+/// How many keys it has of each partition, however many partitions the topic has.
+const PARTITION_KEYS_FLOOR_COUNT: usize = 4_096;
+
 /// A backup that is being taken.
 pub(super) struct Hold {
     backup: u64,
@@ -177,6 +182,8 @@ impl Archive {
         }
         let mut hold = self.hold.take().expect("it was found just now");
         hold.saved.expired_below = self.list.expired_below.min(end).0;
+        let share_count = log.topic.map_or(0, |topic| TOPIC_KEYS_MAX_COUNT / topic.partition_count);
+        hold.saved.keys = log.keys.for_backup(end.0, share_count.max(PARTITION_KEYS_FLOOR_COUNT)).into();
         Ok(self.with_list(log, hold.saved))
     }
 

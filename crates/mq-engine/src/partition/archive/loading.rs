@@ -138,7 +138,11 @@ pub(crate) fn build_load(
             return Ok(Built::Answered(Reply::Position(position(log, builder.next_offset(), lacks_room))));
         }
         Request::Load(load) => push_batches(load, builder)?,
-        Request::Seal(seal) => push_seal(seal, log, builder),
+        Request::Seal(mut seal) => {
+            let unreadable = Error::Internal { what: "the idempotency keys in a backup cannot be read" };
+            seal.keys = log.keys.news_in(&seal.keys).ok_or(unreadable)?.into();
+            push_seal(seal, log, builder)
+        }
         Request::Trim(offset) => {
             push_log_start(Offset(offset).min(log.high_watermark), builder);
             Some(ProposalKind::ListChanged)

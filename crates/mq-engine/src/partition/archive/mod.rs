@@ -14,6 +14,7 @@ pub(crate) use list::ObjectList;
 pub(super) use loading::{Built, build_load, is_load, may_load};
 
 use super::TopicState;
+use super::keys::KeyTable;
 use super::producers::Transactions;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
@@ -44,6 +45,7 @@ pub(crate) struct LocalLog<'a> {
     pub(super) high_watermark: Offset,
     pub(super) transactions: &'a Transactions,
     pub(super) queues: &'a QueueState,
+    pub(super) keys: &'a KeyTable,
 }
 
 /// What one replica keeps for the archive.

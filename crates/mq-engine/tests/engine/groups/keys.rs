@@ -19,7 +19,14 @@ fn plan(base_offset: Option<u64>) -> Plan {
 
 fn claim_as(number: u64, producer_id: Option<i64>, is_atomic: bool) -> Request {
     let participants = is_atomic.then(|| Participants { partitions: vec![partition(0)], groups: Vec::new() });
-    let claim = Claim { key: key(number), digest: 1, plan: Some(plan(None)), participants, producer_id };
+    let claim = Claim {
+        key: key(number),
+        digest: 1,
+        plan: Some(plan(None)),
+        participants,
+        producer_id,
+        ..Claim::default()
+    };
     Action::Claim(Box::new(claim)).on(&key(number).name())
 }
 
@@ -181,29 +188,25 @@ fn a_joined_request_cannot_commit_or_bring_a_producer() {
     }
 }
 
-/// One of eight coordinators gets its part of 15,000 calls a second from one user, for more than a window. The table and
-/// the rate are a sixteenth of the default, unless `MQ_KEY_TABLE_MIB=32` is set.
 #[test]
-fn the_default_table_sustains_15_000_calls_a_second() {
-    const STEP_MS: u64 = 100;
-    let default = Options::default();
-    let table_bytes = std::env::var("MQ_KEY_TABLE_MIB").map_or(2, |mib| mib.parse::<usize>().unwrap()) << 20;
-    let due_count = |ms: u64| ms * 15_000 / 8 * table_bytes as u64 / default.key_bytes_max as u64 / 1_000;
-    let mut groups = Groups::start(1, Options { key_bytes_max: table_bytes, ..default });
-    groups.user = "ada";
+fn a_closed_table_takes_only_atomic_calls_and_is_drained_when_its_keys_have_expired() {
+    let mut groups = Groups::with_keys(1 << 20);
+    let close = |number| {
+        let claim = Claim {
+            key: key(number),
+            digest: 7,
+            former_digest: Some(1),
+            closes_table: true,
+            ..Claim::default()
+        };
+        Action::Claim(Box::new(claim)).on(&key(number).name())
+    };
+    groups.status(claim(1));
 
-    // These calls bring the producers.
-    let first = due_count(STEP_MS) + 2;
-    let mut open = Vec::from_iter((1..first).map(|number| groups.status(claim(number)).call.unwrap()));
-    let end_ms = default.key_window_ms * 5 / 4;
-    for ms in (0..end_ms).step_by(STEP_MS as usize) {
-        let claims = (due_count(ms)..due_count(ms + STEP_MS)).map(|count| joinable(first + count)).collect();
-        let calls = groups.joined(&open, claims);
-        open =
-            calls.into_iter().map(|call| call.unwrap_or_else(|| panic!("refused after {ms} ms"))).collect();
-        groups.pass(STEP_MS);
-    }
+    let status = groups.status(close(1));
+    assert!(status.call.is_some() && !status.is_drained);
+    assert!(matches!(groups.call(claim(2)), Err(Error::Overloaded { .. })));
 
-    let oldest = first + due_count(end_ms - default.key_window_ms);
-    assert!(groups.knows(oldest + 1) && !groups.knows(oldest - due_count(2_000)));
+    groups.pass(WINDOW_MS + 2_000);
+    assert!(groups.status(close(1)).is_drained);
 }

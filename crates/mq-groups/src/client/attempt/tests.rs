@@ -13,14 +13,20 @@ fn known(is_repeated: bool) -> KeyedCall {
 }
 
 fn status(call: Option<KeyedCall>) -> Result<Reply, Error> {
-    Ok(Reply::Key(Box::new(KeyStatus { call, ending: None })))
+    Ok(Reply::Key(Box::new(KeyStatus { call, ending: None, is_drained: false })))
 }
 
 /// An attempt that has claimed its key, and is to write.
 fn writing(call: KeyedCall, commit: Option<Commit>) -> Attempt {
     let plan = Ok(call.plan.clone());
-    let (mut attempt, _) =
-        Attempt::begin(Call { key: call.key, digest: 0, plan, is_atomic: commit.is_some(), commit });
+    let (mut attempt, _) = Attempt::begin(Call {
+        key: call.key,
+        digest: 0,
+        former_digest: None,
+        plan,
+        is_atomic: commit.is_some(),
+        commit,
+    });
     assert!(matches!(attempt.coordinator_replied(status(Some(call))), Step::Write(_)));
     attempt
 }

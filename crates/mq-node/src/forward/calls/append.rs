@@ -8,8 +8,9 @@ use crate::partition::{Bounds, ResolvedPartition, WhenFull};
 use crate::replicas::append::{Append, deadline_after};
 use mq_model::api::{Acks, Durability, Error, Produced};
 use mq_peer::wire::{call, response};
-use mq_types::batch::{Offer, Provenance};
+use mq_types::batch::{CallKey, CallKeys, Offer, Provenance};
 use mq_types::{Offset, Term};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -46,13 +47,23 @@ impl Codec<call::Produce> for Append {
             confirmed_after: self.provenance.confirmed_after.map(|offset| offset.0),
             waives_default_size_limit: self.provenance.waives_default_size_limit,
             offer: self.provenance.offer.map(encode_offer).unwrap_or_default(),
+            call_keys: self
+                .call_keys
+                .as_ref()
+                .map(|it| CallKey::encode_all(&it.keys))
+                .unwrap_or_default()
+                .into(),
+            partition_count: self.call_keys.map_or(0, |it| it.partition_count),
         }
     }
 
     fn from_wire(message: call::Produce, attached: Attached) -> Option<Self> {
         let [batch] = attached.batches.try_into().ok()?;
         let confirmed_after = message.confirmed_after.map(Offset);
+        let keys = Vec::from_iter(CallKey::decode_all(&message.call_keys)?);
+        let partition_count = message.partition_count;
         Some(Append {
+            call_keys: (!keys.is_empty()).then(|| Arc::new(CallKeys { keys, partition_count })),
             partition: attached.partition?,
             batch,
             acks: decode_acks(message.acks())?,

@@ -15,6 +15,7 @@ fn partition() -> ResolvedPartition {
     let topic = Topic {
         restored: None,
         isolated_for: None,
+        earlier_partition_counts: Vec::new(),
         id: TopicId([1; 16]),
         name: "a".to_owned(),
         configs: [].into(),

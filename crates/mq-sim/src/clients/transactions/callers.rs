@@ -2,7 +2,10 @@
 //!
 //! Clients repeat a call after a failure, while an attempt still runs, and long after its answer. Brokers lose replies, are
 //! refused, stall and die. Each attempt sees its own number of partitions, as if some had been added.
+//!
+//! This file has the attempts whose key a coordinator keeps, and `in_partitions` the others.
 
+mod in_partitions;
 mod judge;
 
 use super::CallKind;
@@ -10,8 +13,9 @@ use crate::client_api::ClientRequest;
 use crate::clients::{ClientIo, Clients};
 use crate::random::Random;
 use crate::{payload, sometimes};
+use in_partitions::{Cluster, Walk};
 pub(crate) use judge::Judge;
-use judge::{Content, Serial};
+use judge::{Content, Place, Serial};
 use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
 use mq_model::api::{self, Acks, Error, Outcome, Produce};
 use mq_model::controller;
@@ -45,6 +49,7 @@ pub(crate) struct Callers {
     outbox: Vec<Sent>,
     /// The settlements that ride on the next claim for their coordinator.
     unsent_settles: BTreeMap<QuorumId, Vec<Settle>>,
+    cluster: Cluster,
     pub(crate) judge: Judge,
 }
 
@@ -55,11 +60,15 @@ struct Running {
     /// The next step, and when it is taken; `None`: requests are on their way.
     next: Option<(u64, Next)>,
     writing: Option<Writing>,
+    /// Takes the place of `attempt`, unless the coordinator turns out to have the key.
+    walk: Option<Walk>,
 }
 
 enum Next {
     Step(Step),
     Finished,
+    /// The next round of [`Running::walk`].
+    Round,
 }
 
 /// A [`Step::Write`] that is under way.
@@ -94,6 +103,11 @@ pub(super) enum Sent {
         attempt: u64,
         list: usize,
     },
+    /// A request of [`Running::walk`].
+    OfWalk {
+        attempt: u64,
+        request: in_partitions::Request,
+    },
     Last(Box<Request>),
     ReadOffset(Serial),
 }
@@ -107,6 +121,7 @@ impl Callers {
             repeats: Vec::new(),
             outbox: Vec::new(),
             unsent_settles: BTreeMap::new(),
+            cluster: Cluster::new(seed),
             judge: Judge::default(),
         }
     }
@@ -138,16 +153,25 @@ impl Callers {
         let member = if call.content.is_fenced { "gone" } else { "" }.to_owned();
         let commit = Commit { group: judge::group(serial), member, offsets, ..Commit::default() };
 
+        let key = KeyId { high: 0, low: call.key_of.unwrap_or(serial) as u64 };
+        let uses_partitions = !call.content.is_atomic && self.cluster.seems_raised();
+        let plan = call.content.plan(topic, partition_count);
         let (attempt, step) = Attempt::begin(Call {
-            key: KeyId { high: 0, low: call.key_of.unwrap_or(serial) as u64 },
+            key,
             digest: serial as u64,
-            plan: Ok(call.content.plan(topic, partition_count)),
+            former_digest: None,
+            plan: if uses_partitions { Err(overloaded()) } else { Ok(plan) },
             is_atomic: call.content.is_atomic,
             commit: call.content.commits().then_some(commit),
         });
         self.attempts_count += 1;
-        let next = Some((now_us, Next::Step(step)));
-        self.running.insert(self.attempts_count, Running { serial, attempt, next, writing: None });
+        let (next, walk) = if uses_partitions {
+            (Next::Round, Some(Walk::new(key, serial, call.content, step, &mut self.cluster)))
+        } else {
+            (Next::Step(step), None)
+        };
+        let next = Some((now_us, next));
+        self.running.insert(self.attempts_count, Running { serial, attempt, next, writing: None, walk });
     }
 
     /// A broker that dies sends nothing more. One whose client has gone sends the last request.
@@ -215,11 +239,26 @@ impl Callers {
             }
             Step::Finish(_) => unreachable!("the caller ends transactions"),
             Step::Respond(answer) => {
-                let serial = self.end_attempt(number);
-                self.follow_answer(serial, answer.as_ref().err(), now_us);
-                self.judge.answered(serial, answer);
+                let content = self.judge.content(self.running[&number].serial);
+                self.respond(number, answer.map(|stored| content.places_in(&stored)), now_us);
             }
         }
+    }
+
+    fn respond(&mut self, number: u64, answer: Result<BTreeMap<u32, Place>, Error>, now_us: u64) {
+        let serial = self.end_attempt(number);
+        self.follow_answer(serial, answer.as_ref().err(), now_us);
+        self.judge.answered(serial, answer);
+    }
+
+    fn begin_round(&mut self, number: u64, now_us: u64) {
+        let running = self.running.get_mut(&number).expect("the attempt runs");
+        let requests = running.walk.as_mut().expect("only a walk has rounds").next_round(&mut self.cluster);
+        if requests.is_empty() {
+            let answer = running.walk.take().expect("it has just ended").finish();
+            return self.respond(number, answer, now_us);
+        }
+        self.outbox.extend(requests.into_iter().map(|request| Sent::OfWalk { attempt: number, request }));
     }
 
     fn follow_answer(&mut self, serial: Serial, error: Option<&Error>, now_us: u64) {
@@ -265,17 +304,26 @@ impl Callers {
             | Sent::Ask { attempt, .. }
             | Sent::Joined { attempt, .. }
             | Sent::Stage { attempt, .. }
+            | Sent::OfWalk { attempt, .. }
             | Sent::Batch { attempt, .. } => attempt,
         };
         let Some(running) = self.running.get_mut(&number) else { return };
-        let step = match sent {
-            Sent::ProducerId { .. } => Some(running.attempt.producer_id_given(outcome.map(last_id))),
-            Sent::Ask { .. } => Some(running.attempt.coordinator_replied(outcome.map(group_reply))),
-            _ => running.note_write(sent, outcome, &mut self.outbox),
+        let next = match sent {
+            Sent::ProducerId { .. } => {
+                Some(Next::Step(running.attempt.producer_id_given(outcome.map(last_id))))
+            }
+            Sent::Ask { .. } => {
+                Some(Next::Step(running.attempt.coordinator_replied(outcome.map(group_reply))))
+            }
+            Sent::OfWalk { request, .. } => {
+                let walk = running.walk.as_mut().expect("the walk waits for its requests");
+                walk.answered(&request, outcome, &mut self.cluster)
+            }
+            _ => running.note_write(sent, outcome, &mut self.outbox).map(Next::Step),
         };
 
         let stall_us = if has_faults && self.random.one_in(50) { self.random.below(STALL_US_MAX) } else { 0 };
-        running.next = step.map(|step| (now_us + stall_us, Next::Step(step)));
+        running.next = next.map(|next| (now_us + stall_us, next));
     }
 }
 
@@ -314,6 +362,7 @@ impl Clients {
         if !has_stopped && callers.open_count() < OPEN_COUNT_MAX && callers.random.one_in(3) {
             callers.begin_call(now_us);
         }
+        callers.cluster.advance(&io.context.newest_image, has_faults, now_us);
         if has_faults {
             callers.upset(now_us);
         }
@@ -327,9 +376,7 @@ impl Clients {
         for sent in std::mem::take(&mut self.transactions.callers.outbox) {
             let callers = &mut self.transactions.callers;
             if has_faults && callers.random.one_in(MISHAP_ONE_IN) {
-                let refusal =
-                    Error::Overloaded { problem: "the broker is full".to_owned(), retry_after_ms: 0 };
-                callers.answered(sent, Err(refusal), false, now_us);
+                callers.answered(sent, Err(overloaded()), false, now_us);
             } else if let Some(request) = self.request_of_caller(&sent, topic) {
                 self.call_for_transaction(CallKind::Caller(sent), request, io);
             }
@@ -343,6 +390,10 @@ impl Clients {
             let step = match running.next.take_if(|(at_us, _)| *at_us <= now_us) {
                 Some((_, Next::Step(step))) => step,
                 Some((_, Next::Finished)) => running.attempt.finished(Ok(())),
+                Some((_, Next::Round)) => {
+                    all.callers.begin_round(number, now_us);
+                    continue;
+                }
                 None => continue,
             };
 
@@ -363,6 +414,15 @@ impl Clients {
                 return Some((QuorumId::CONTROLLER, ClientRequest::Controller(request)));
             }
             Sent::Batch { attempt, list } => return self.batch_of_caller(*attempt, *list, topic),
+            Sent::OfWalk { attempt, request } => {
+                let walk = self.transactions.callers.running.get(attempt)?.walk.as_ref()?;
+                match request {
+                    in_partitions::Request::Close => walk.closing_claim(),
+                    in_partitions::Request::OfPart(request) => {
+                        return Some(walk.to_partition(request, topic));
+                    }
+                }
+            }
             Sent::Joined { claim, .. } => return Some(self.joined_request(claim)),
             Sent::Last(request) if self.keep_settle(request) => return None,
             Sent::ReadOffset(serial) => Request::FetchOffsets(FetchOffsets {
@@ -420,8 +480,11 @@ impl Clients {
         let append = waiting[list].front()?;
 
         let record = callers.judge.content(running.serial).records_in(&writes.plan)[append.batch];
-        let batch =
-            payload::of_call(append.identity, writes.transaction, &judge::value(running.serial, record));
+        let batch = payload::of_call(
+            Some(append.identity),
+            writes.transaction,
+            &[judge::value(running.serial, record)],
+        );
         let quorum = topic.partitions[writes.plan.batches[append.batch].partition as usize].quorum;
         Some((
             quorum,
@@ -433,6 +496,10 @@ impl Clients {
             }),
         ))
     }
+}
+
+fn overloaded() -> Error {
+    Error::Overloaded { problem: "the broker is full".to_owned(), retry_after_ms: 0 }
 }
 
 fn joinable_claim(request: &Request) -> Option<&Claim> {

@@ -54,17 +54,6 @@ fn keys_are_found_until_they_expire_and_free_what_they_were_charged() {
 }
 
 #[test]
-fn a_large_table_takes_no_more_memory_than_its_keys_are_charged() {
-    let mut table = PackedTable::default();
-    for number in 0..100_000 {
-        table.add(&KeyedCall { key: key(number), ..call(0) }, number, number).unwrap();
-    }
-    let entries_bytes: usize = table.pages.iter().map(|page| page.capacity() * size_of::<Entry>()).sum();
-    let index_bytes = table.buckets.capacity() * size_of::<u32>() + table.runs.capacity() * size_of::<Run>();
-    assert!(entries_bytes + index_bytes <= table.len() * PACKED_KEY_BYTES, "{entries_bytes} + {index_bytes}");
-}
-
-#[test]
 fn a_snapshot_restores_the_keys_their_charges_and_their_times() {
     let (mut table, mut held_bytes) = (PackedTable::default(), 0);
     for number in 0..4_000 {

@@ -21,12 +21,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The number of a call in its run.
 pub(super) type Serial = usize;
 /// A partition's number and an offset.
-type Place = (u32, u64);
+pub(super) type Place = (u32, u64);
 
 /// How many offsets are read at a time.
 const READS_COUNT_MAX: usize = 16;
 
-/// What a call writes. Each record is a batch of its own.
+/// What a call writes. In a [`Plan`], each record is a batch of its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Content {
     pub(super) records_count: u32,
@@ -63,6 +63,12 @@ impl Content {
             routes: vec![Route { keyless: TopicPartition::new(topic.id, PartitionId(0)), partition_count }],
             batches: self.sorted(partition_count).into_iter().map(batch).collect(),
         }
+    }
+
+    /// The place of each record, by a coordinator's answer.
+    pub(super) fn places_in(self, Stored { plan, .. }: &Stored) -> BTreeMap<u32, Place> {
+        let place = |batch: &PlannedBatch| (batch.partition, batch.base_offset.unwrap_or(u64::MAX));
+        self.records_in(plan).into_iter().zip(plan.batches.iter().map(place)).collect()
     }
 
     /// The record of each batch of a plan.
@@ -134,10 +140,10 @@ impl Judge {
         self.calls[serial].clone()
     }
 
-    pub(super) fn answered(&mut self, serial: Serial, answer: Result<Stored, Error>) {
+    pub(super) fn answered(&mut self, serial: Serial, answer: Result<BTreeMap<u32, Place>, Error>) {
         let call = &mut self.calls[serial];
-        let stored = match answer {
-            Ok(stored) => stored,
+        let places = match answer {
+            Ok(places) => places,
             Err(error) => {
                 use ErrorReason::{OutcomeUnknown, PartlyAppended, UnknownProducer};
                 call.unrefused_count -=
@@ -150,10 +156,6 @@ impl Judge {
             return;
         }
 
-        let place = |batch: &PlannedBatch| (batch.partition, batch.base_offset.unwrap_or(u64::MAX));
-        let places =
-            call.content.records_in(&stored.plan).into_iter().zip(stored.plan.batches.iter().map(place));
-        let places = BTreeMap::from_iter(places);
         self.newest_answered_us = self.newest_answered_us.max(call.began_at_us);
         match &call.answer {
             None => call.answer = Some(places),
@@ -193,9 +195,10 @@ impl Judge {
     pub(crate) fn check_logs(&self, topic: &Topic, committed: &CommittedBatches) -> Result<(), String> {
         let mut stored = vec![BTreeMap::<u32, Place>::new(); self.calls.len()];
         for (number, partition) in (0..).zip(&topic.partitions) {
-            for batch in visible(committed.log(partition.quorum).iter().map(|it| &it.batch)) {
-                let (serial, record) = parse(batch);
-                let place = (number, batch.base_offset().0);
+            let batches = visible(committed.log(partition.quorum).iter().map(|it| &it.batch));
+            for decoded in batches.into_iter().flat_map(payload::decoded) {
+                let (serial, record) = parse(&decoded.value.expect("a call has written this"));
+                let place = (number, decoded.offset.0);
                 if let Some(other) = stored[serial].insert(record, place) {
                     return Err(format!(
                         "K1: record {record} of call {serial} is at {other:?} and at {place:?}"
@@ -232,9 +235,7 @@ pub(super) fn value(serial: Serial, record: u32) -> Vec<u8> {
     [(serial as u32).to_be_bytes(), record.to_be_bytes()].concat()
 }
 
-fn parse(batch: &Batch) -> (Serial, u32) {
-    let value =
-        payload::decoded(batch).next().and_then(|record| record.value).expect("a call has written this");
+fn parse(value: &[u8]) -> (Serial, u32) {
     let (numbers, _) = value.as_chunks();
     (u32::from_be_bytes(numbers[0]) as Serial, u32::from_be_bytes(numbers[1]))
 }
