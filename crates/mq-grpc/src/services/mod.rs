@@ -60,6 +60,7 @@ mod fetch_stream;
 pub(crate) mod group;
 pub(crate) mod keyed;
 mod paced_requests;
+mod produce_many;
 mod produce_stream;
 pub(crate) mod producer;
 pub(crate) mod queue;

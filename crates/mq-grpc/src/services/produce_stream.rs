@@ -9,7 +9,7 @@ use super::paced_requests::PacedRequests;
 use super::producer::{self, Submitted, payload_bytes};
 use super::response_stream::{self, Responses, client_gone};
 use crate::call::Call;
-use crate::status::{Answer, Failure, counted, item_error, stopping};
+use crate::status::{Answer, Failure, counted, stopping};
 use crate::transport::stream_decoding::{SharedBody, decode_requests};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
@@ -17,7 +17,6 @@ use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, WhenFull};
 use mq_proto::v1;
-use mq_types::ErrorReason;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -128,21 +127,8 @@ async fn submit(call: &Call, has_key: bool, request: v1::ProduceStreamRequest, b
 }
 
 async fn respond(correlation_id: i64, submitted: Result<Submitted, Error>) -> v1::ProduceStreamResponse {
-    let (response, error) = match submitted {
-        Ok(submitted) => {
-            let (response, error) = submitted.outcome().await;
-            let was_appended =
-                error.as_ref().is_none_or(|error| error.reason() == ErrorReason::PartlyAppended);
-            (was_appended.then_some(response), error)
-        }
-        Err(error) => (None, Some(error)),
-    };
-    v1::ProduceStreamResponse {
-        correlation_id,
-        error: error.as_ref().map(item_error),
-        response,
-        window_bytes: 0,
-    }
+    let (error, response) = producer::item_outcome(submitted).await;
+    v1::ProduceStreamResponse { correlation_id, error, response, window_bytes: 0 }
 }
 
 /// Sends a response to the client.

@@ -1,11 +1,12 @@
-//! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`, and the
-//! calls with an idempotency key are in `keyed`.
+//! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`, that for
+//! many partitions in `produce_many`, and the calls with an idempotency key are in `keyed`.
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::decisions::{prepare, recall, resolve, watch_unresolved};
 use super::keyed::{
     has_key, header_key, prevents_duplicates, produce_atomic, produce_once, produce_with_key,
 };
+use super::produce_many::produce_many;
 use super::produce_stream::produce_stream;
 use super::record;
 use super::response_stream::Responses;
@@ -37,6 +38,7 @@ service! {
     produce(v1::ProduceRequest, time_left, header_key) -> v1::ProduceResponse;
     produce_once(v1::ProduceOnceRequest, time_left, header_key) -> v1::ProduceOnceResponse;
     produce_atomic(v1::ProduceAtomicRequest, time_left, header_key) -> v1::ProduceAtomicResponse;
+    produce_many(v1::ProduceManyRequest, time_left, header_key) -> Responses<v1::ProduceManyResponse>;
     produce_stream(Streaming<v1::ProduceStreamRequest>, header_key; body) -> Responses<v1::ProduceStreamResponse>;
     init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
     recall(v1::RecallRequest) -> v1::RecallResponse;
@@ -270,6 +272,18 @@ impl Submitted {
         };
         (v1::ProduceResponse { partitions }, error)
     }
+}
+
+/// The outcome of a request within a stream. It has a response if any record was appended.
+pub(super) async fn item_outcome(
+    submitted: Result<Submitted, Error>,
+) -> (Option<v1::ItemError>, Option<v1::ProduceResponse>) {
+    let (response, error) = match submitted {
+        Ok(submitted) => submitted.outcome().await,
+        Err(error) => return (Some(item_error(&error)), None),
+    };
+    let was_appended = error.as_ref().is_none_or(|error| error.reason() == ErrorReason::PartlyAppended);
+    (error.as_ref().map(item_error), was_appended.then_some(response))
 }
 
 /// The error to return for the whole request. A retriable error tells the client that nothing was appended and that it

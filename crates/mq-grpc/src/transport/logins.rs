@@ -51,7 +51,9 @@ pub(crate) async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
     }
-    if ["/Produce", "/ProduceOnce", "/ProduceAtomic"].iter().any(|name| request.uri().path().ends_with(name))
+    if ["/Produce", "/ProduceOnce", "/ProduceAtomic", "/ProduceMany"]
+        .iter()
+        .any(|name| request.uri().path().ends_with(name))
     {
         broker.wait_for_quota(Meter::BytesIn).await;
     }

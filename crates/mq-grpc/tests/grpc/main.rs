@@ -24,6 +24,7 @@ mod limits;
 mod list_offsets;
 mod permissions;
 mod produce;
+mod produce_many;
 mod produce_stream;
 mod queue_headers;
 mod queue_streams;

@@ -130,6 +130,9 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
         }
         "Produce" => to_partition("t", 0, &["a"]).encode_to_vec(),
         "ProduceOnce" => crate::keyed::once("once", "t", &["a"]).encode_to_vec(),
+        "ProduceMany" => {
+            request!(ProduceManyRequest { calls: vec![crate::keyed::once("many", "t", &["a"])] })
+        }
         "ProduceAtomic" => {
             let mut request = crate::keyed::atomic("atomic", &[("t", "a")]);
             request.commit = Some(crate::keyed::offset_of_g(0));
