@@ -146,6 +146,7 @@ func (c *keyedCall) minBytes() int64 { return c.wireBytes }
 
 func (c *keyedCall) join(request *request, _ int64) {
 	request.calls = append(request.calls, c)
+	request.recordsCount++
 	request.sizeBytes += c.wireBytes
 	request.timeout = max(request.timeout, c.timeout)
 }

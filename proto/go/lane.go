@@ -103,6 +103,7 @@ func (l *lane) join(request *request, roomBytes int64) {
 		request.isCut = true
 	}
 	request.lanes = append(request.lanes, l)
+	request.recordsCount += len(l.batch)
 	request.sizeBytes += l.batchBytes()
 	request.timeout = max(request.timeout, l.retry.timeout)
 }

@@ -9,6 +9,8 @@ import (
 const (
 	// maxUnreceivedCount limits the requests that have had no response. Whatever becomes ready meanwhile shares the next one.
 	maxUnreceivedCount = 2
+	// exclusiveRecordsCount is the size from which a request is followed by no second one; see request.isExclusive.
+	exclusiveRecordsCount = 16
 	// maxIncompleteCount limits the requests that were received and still lack outcomes.
 	maxIncompleteCount = maxConnectionStreams - maxUnreceivedCount
 	// maxItemsCount is below a broker's limit for the batches and calls of one request.
@@ -47,6 +49,8 @@ type outbox struct {
 	isForming       bool
 	unreceivedCount int
 	unreceivedBytes int64
+	// hasExclusive is set while an exclusive request is unreceived.
+	hasExclusive bool
 	// incomplete has the received requests that lack outcomes, oldest first.
 	incomplete []*request
 }
@@ -65,7 +69,7 @@ func (o *outbox) sendIfPossible() {
 
 // canSend lets an item that exceeds the window go alone. Later items do not overtake it, or it could wait for ever.
 func (o *outbox) canSend() bool {
-	if len(o.waiting) == 0 || o.unreceivedCount == maxUnreceivedCount {
+	if len(o.waiting) == 0 || o.unreceivedCount == maxUnreceivedCount || o.hasExclusive {
 		return false
 	}
 	return o.unreceivedCount == 0 || o.unreceivedBytes+o.waiting[0].minBytes() <= o.producer.window.sizeBytes
@@ -130,6 +134,7 @@ func (o *outbox) form() *request {
 
 	o.unreceivedCount++
 	o.unreceivedBytes += request.sizeBytes
+	o.hasExclusive = request.isExclusive()
 	o.sendIfPossible()
 	return request
 }
@@ -138,6 +143,9 @@ func (o *outbox) form() *request {
 func (o *outbox) release(request *request) {
 	o.unreceivedCount--
 	o.unreceivedBytes -= request.sizeBytes
+	if request.isExclusive() {
+		o.hasExclusive = false
+	}
 }
 
 // keep holds a request that waits for slow partitions. If such requests could use up the connection, one unavailable partition

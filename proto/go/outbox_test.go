@@ -91,6 +91,31 @@ func TestBatchesAndCallsOfManyPartitionsShareRequests(t *testing.T) {
 	})
 }
 
+func TestASecondRequestFollowsOnlyASmallOne(t *testing.T) {
+	for firstCount, expectedCount := range map[int]int{1: 2, exclusiveRecordsCount: 1} {
+		simulate(t, 2, Config{}, func(t *testing.T, cluster *mockCluster, client *Client) {
+			// The records that queue behind a lane's batch leave together when that is stored.
+			client.SendAsync(t.Context(), "t", Record{}, WithPartition(0))
+			synctest.Wait()
+			for range firstCount {
+				client.SendAsync(t.Context(), "t", Record{}, WithPartition(0))
+			}
+			release := holdRequests(cluster)
+			time.Sleep(2 * mockSyncTime)
+
+			client.SendAsync(t.Context(), "t", Record{}, WithPartition(1))
+			synctest.Wait()
+			cluster.locked(func() {
+				if cluster.openCount != expectedCount {
+					t.Errorf("after one with %d records, %d requests are open", firstCount, cluster.openCount)
+				}
+			})
+			release()
+			expect(t, client.Flush(t.Context()), nil)
+		})
+	}
+}
+
 func sendAll(t *testing.T, client *Client, first, count, valueBytes int) {
 	for number := range count {
 		client.SendAsync(t.Context(), "t", numbered(first+number, valueBytes))

@@ -25,7 +25,8 @@ type request struct {
 	// timeout is the longest that any item asks for.
 	timeout time.Duration
 
-	sizeBytes int64
+	recordsCount int
+	sizeBytes    int64
 	// windowBytes is the window when the request was formed, and isCut says that more would have been sent with a larger one.
 	windowBytes int64
 	isCut       bool
@@ -38,6 +39,11 @@ type request struct {
 	isEvicted bool
 	cancel    context.CancelFunc
 }
+
+// isExclusive is true if no other request may be sent until this one is received. With two requests, many callers that wait for
+// their records would settle into two groups, and double the broker's syncs. A second request helps only with a few callers,
+// whose latency it shortens, and with more bytes than one request takes.
+func (r *request) isExclusive() bool { return r.recordsCount >= exclusiveRecordsCount && !r.isCut }
 
 func (r *request) run() {
 	client := r.outbox.producer.client
