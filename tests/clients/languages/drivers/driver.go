@@ -257,6 +257,8 @@ func perform(ctx context.Context, job mq.Job, step string, words []string) strin
 		return "unset"
 	case "send":
 		return reply(sendAs(ctx, words[0], words[1], words[2]))
+	case "once":
+		return sendOnce(ctx, words[0], words[1], words[2], milliseconds(words[3]))
 	case "flush":
 		return reply(client.Flush(ctx))
 	case "close":
@@ -296,6 +298,18 @@ func runCaller(ctx context.Context) {
 	ctx, span := otel.Tracer("driver").Start(ctx, "caller", trace.WithNewRoot())
 	defer span.End()
 	check(obey(metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer wrong"), "caller", mq.Job{}))
+}
+
+func sendOnce(ctx context.Context, topic, key, value string, delay time.Duration) string {
+	var options []mq.SendOption
+	if delay > 0 {
+		options = append(options, mq.WithDelay(delay))
+	}
+	stored, err := client.SendOnce(ctx, key, topic, mq.Record{Value: []byte(value)}, options...)
+	if err != nil {
+		return reply(err)
+	}
+	return fmt.Sprint(stored.Positions[0].Partition, stored.Positions[0].Offset, stored.IsRepeat)
 }
 
 func sendAs(ctx context.Context, topic, value, how string) (err error) {
