@@ -55,8 +55,8 @@ CLIENTS: dict[str, tuple[list[str], str]] = {
     "python": (["python3 -m venv venv", "venv/bin/pip install --quiet ../../proto/python"], "venv/bin/python features.py"),
     # Cargo builds the original sources, and shares the target directory with the broker's build.
     "rust": (
-        ["cargo build --release --manifest-path ../../../../Cargo.toml --target-dir ../../.. -p mq-benches --bin features"],
-        "../../../release/features",
+        ["cargo build --release --manifest-path ../../../../Cargo.toml --target-dir ../../.. -p mq-benches --example features"],
+        "../../../release/examples/features",
     ),
 }
 

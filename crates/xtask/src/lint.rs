@@ -43,9 +43,12 @@ const MAVEN: Tool = tool(
     "mvn --quiet dependency:copy-dependencies -DoutputDirectory=SCRATCH -DmarkersDirectory=SCRATCH --file",
 );
 
-/// The Go, Java and TypeScript in these directories can be compiled only with a client library. So they get only the tools that
+/// The Go, Java and TypeScript under these paths can be compiled only with a client library. So they get only the tools that
 /// read one file here, and the step `languages`, which builds the libraries, runs `go vet`, `javac -Xlint` and `tsc` on them.
-const LIBRARY_PROJECTS: [&str; 8] = [
+const LIBRARY_PROJECTS: [&str; 11] = [
+    "benches/features/java/",
+    "benches/features/main.go",
+    "benches/features/node/",
     "benches/jobs/",
     "proto/examples/go/",
     "proto/examples/java/",
