@@ -94,6 +94,11 @@ const steps: Record<string, (words: string[], job: Job) => Promise<unknown>> = {
     if (how === "atomic") await client.sendAtomic([{ topic, record }]);
   },
 
+  async once([topic, key, value, delayMs]) {
+    const { positions, isRepeat } = await client.sendOnce(key, topic, { value }, { delayMs: Number(delayMs) || undefined });
+    return `${positions[0].partition} ${positions[0].offset} ${isRepeat}`;
+  },
+
   async bytes([topic]) {
     const { buffer } = Uint8Array.of(9, 9, 9, 9, 1, 2, 3, 4, 9, 9, 9, 9);
     const values = [

@@ -215,7 +215,7 @@ test("under a low limit for requests, only an oversized record fails", LIMIT, as
   const client = connect(context, [broker]);
   context.after(() => broker.close());
   await client.createTopic("t", { partitions: 4 });
-  const [value, large] = [Buffer.alloc(5 * KIB), { value: Buffer.alloc(100 * KIB) }];
+  const [value, large] = [Buffer.alloc(5 * KIB), { value: Buffer.alloc(200 * KIB) }];
   const tooLarge = { reason: "BATCH_TOO_LARGE", outcomeUnknown: false };
 
   const sends = times(100, (number) => client.send("t", { value }, { partition: number % 2 }));
