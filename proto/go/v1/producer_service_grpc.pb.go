@@ -74,8 +74,8 @@ type ProducerServiceClient interface {
 	// can measure its link, and send more, while a partition is unavailable.
 	//
 	// If the call fails with a reason before its first response, nothing was carried out. After any other failure, the
-	// missing outcomes are unknown. The header Idempotency-Key has no effect if each batch has a producer ID, and is
-	// otherwise refused.
+	// missing outcomes are unknown. The header Idempotency-Key has no effect, and is refused unless each batch has a
+	// producer ID. Partitions get nine tenths of the time until the deadline, so that the outcomes arrive before it.
 	// For: libraries.
 	// Needs: write topic.
 	ProduceMany(ctx context.Context, in *ProduceManyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProduceManyResponse], error)
@@ -291,8 +291,8 @@ type ProducerServiceServer interface {
 	// can measure its link, and send more, while a partition is unavailable.
 	//
 	// If the call fails with a reason before its first response, nothing was carried out. After any other failure, the
-	// missing outcomes are unknown. The header Idempotency-Key has no effect if each batch has a producer ID, and is
-	// otherwise refused.
+	// missing outcomes are unknown. The header Idempotency-Key has no effect, and is refused unless each batch has a
+	// producer ID. Partitions get nine tenths of the time until the deadline, so that the outcomes arrive before it.
 	// For: libraries.
 	// Needs: write topic.
 	ProduceMany(*ProduceManyRequest, grpc.ServerStreamingServer[ProduceManyResponse]) error
