@@ -18,6 +18,7 @@ use crate::{
     error::{Attempt, ClientError},
     jitter::jittered,
     options::Options,
+    steering::TopicOutages,
 };
 
 /// The pause between two attempts. A broker may ask for a longer one.
@@ -27,6 +28,7 @@ const RETRY_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 1_000 };
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) brokers: Arc<Brokers>,
+    pub(crate) outages: Arc<TopicOutages>,
 }
 
 /// The response to one attempt of a call.
@@ -45,7 +47,7 @@ macro_rules! rpc {
 type AnyResponse = Box<dyn Any + Send>;
 /// Makes one attempt of a call at this broker, with this timeout.
 type SendAttempt<'a> =
-    dyn Fn(Connection, Duration) -> BoxFuture<'static, Result<AnyResponse, Status>> + Sync + 'a;
+    dyn Fn(Connection, Duration) -> BoxFuture<'a, Result<AnyResponse, ClientError>> + Sync + 'a;
 
 /// What a request does, which decides whether it may be carried out twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,7 +92,7 @@ impl Client {
         if given.is_empty() {
             given.push(Connection::new(crate::DEFAULT_ENDPOINT, &options)?);
         }
-        let client = Client { brokers: Brokers::start(&given, options).await };
+        let client = Client { brokers: Brokers::start(&given, options).await, outages: Arc::default() };
         if !client.brokers.up().is_empty() {
             return Ok(client);
         }
@@ -135,6 +137,17 @@ impl Client {
         self.retry(Access::Write, request, send).await
     }
 
+    /// The same as [`Client::call`], for a call that is not unary. `attempt` gets the broker and the time that is left.
+    pub(crate) async fn call_with<
+        Res: Send + 'static,
+        Sent: Future<Output = Result<Res, ClientError>> + Send,
+    >(
+        &self,
+        attempt: impl Fn(Connection, Duration) -> Sent + Sync,
+    ) -> Result<Res, ClientError> {
+        self.retry_with(Access::Write, attempt).await
+    }
+
     /// Makes a call that changes nothing.
     pub(crate) async fn query<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
         &self,
@@ -164,10 +177,24 @@ impl Client {
         request: Req,
         send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
     ) -> Result<Res, ClientError> {
-        let attempt = |broker, timeout| {
+        let attempt = |broker: Connection, timeout| {
             let mut message = Request::new(request.clone());
             message.set_timeout(timeout);
-            send(broker, message).map_ok(|response| Box::new(response.into_inner()) as AnyResponse).boxed()
+            send(broker.clone(), message).map_ok_or_else(
+                move |status| Err(broker.error(&status)),
+                |response| Ok(response.into_inner()),
+            )
+        };
+        self.retry_with(access, attempt).await
+    }
+
+    async fn retry_with<Res: Send + 'static, Sent: Future<Output = Result<Res, ClientError>> + Send>(
+        &self,
+        access: Access,
+        attempt: impl Fn(Connection, Duration) -> Sent + Sync,
+    ) -> Result<Res, ClientError> {
+        let attempt = |broker, timeout| {
+            attempt(broker, timeout).map_ok(|response| Box::new(response) as AnyResponse).boxed()
         };
         let response = self.retry_any(access, &attempt).boxed().await?;
         Ok(*response.downcast().expect("the response is that of this call"))
@@ -185,8 +212,7 @@ impl Client {
             let Some(broker) = next.filter(|_| unreachable.is_empty() || !time_left.is_zero()) else {
                 return Err(ClientError::Unreachable { attempts: unreachable });
             };
-            let sent = send(broker.clone(), time_left);
-            let response = async { sent.await.map_err(|status| broker.error(&status)) };
+            let response = send(broker.clone(), time_left);
             let error = match self.brokers.unless_silent(&broker, response).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,

@@ -28,6 +28,7 @@ use crate::{
     error::{Attempt, ClientError, root_cause},
     options::Options,
     security::Credentials,
+    shared_calls::SharedCalls,
 };
 
 /// What the endpoint of a broker's socket begins with.
@@ -47,6 +48,7 @@ struct Shared {
     identity: Identity,
     response_bytes_max: usize,
     request_timeout: Duration,
+    shared_calls: Arc<SharedCalls>,
 }
 
 impl PartialEq for Connection {
@@ -135,6 +137,7 @@ impl Connection {
             identity: Identity { client_id, credentials: options.credentials.clone() },
             response_bytes_max: options.response_bytes_max,
             request_timeout: options.request_timeout,
+            shared_calls: Arc::new(SharedCalls::new()),
         })))
     }
 
@@ -155,6 +158,10 @@ impl Connection {
             Ok(channel) => Ok(Connection(Arc::new(Shared { channel, ..Shared::clone(&self.0) }))),
             Err(error) => Err(Attempt { endpoint: self.0.name.clone(), cause: root_cause(&error) }),
         }
+    }
+
+    pub(crate) fn shared_calls(&self) -> &SharedCalls {
+        &self.0.shared_calls
     }
 
     /// The error for a call on this connection that has failed.

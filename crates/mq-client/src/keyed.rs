@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use mq_proto::v1;
-use tokio::time::{Instant, timeout};
-use tonic::Request;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
 
 use crate::{
-    client::{Client, Reply},
-    connection::Connection,
-    error::ClientError,
-    hooks::OutcomeCallback,
-    producer::ProducerRecord,
+    client::Client, error::ClientError, hooks::OutcomeCallback, producer::ProducerRecord, shared_calls,
+    steering::SteeredCall,
 };
 
 /// How long a call may take with all its attempts. Brokers remember a key for at least twice as long.
@@ -26,8 +25,9 @@ pub struct KeyedOptions {
 }
 
 impl KeyedOptions {
-    /// Sets the key, so that the application may repeat the call too, for five minutes by default. Without this, each call
-    /// gets a random key.
+    /// Sets the key, so that the application may repeat the call too, for five minutes by default. Unless the call is atomic,
+    /// the key also selects the partition of the records without a key, which wait if that is unavailable. Without this, each
+    /// call gets a random key, and such records avoid unavailable partitions.
     #[must_use]
     pub fn with_idempotency_key(self, key: impl Into<String>) -> KeyedOptions {
         KeyedOptions { idempotency_key: Some(key.into()), ..self }
@@ -58,13 +58,13 @@ pub struct Stored {
     pub partitions: Vec<i32>,
     /// The offset of each record.
     pub offsets: Vec<i64>,
-    /// Whether an earlier attempt with this key had reached the cluster.
+    /// Whether another attempt with this key has stored records.
     pub is_repeat: bool,
 }
 
 impl Client {
-    /// Appends records once, with one request. A [`Producer`](crate::Producer) is faster for a stream of records; this
-    /// call can also be repeated by another process, with [`KeyedOptions::with_idempotency_key`].
+    /// Appends records once. Unlike the send of a [`Producer`](crate::Producer), this call can also be repeated by another
+    /// process, with [`KeyedOptions::with_idempotency_key`]. Concurrent calls share requests, and are stored in any order.
     ///
     /// After an error, the records of some partitions may be stored. A call with the same key stores the others.
     pub async fn produce_once(
@@ -86,7 +86,18 @@ impl Client {
         request.partitions = write.partitions;
         request.compression = options.compression.into();
 
-        let response = report(self.repeat(request, rpc!(producer.produce_once)).await, callbacks)?;
+        let outcome = if options.idempotency_key.is_some() {
+            let request = &request;
+            let attempt =
+                |broker, time_left| async move { shared_calls::send(&broker, request, time_left).await };
+            self.repeat(|| self.call_with(attempt)).await
+        } else {
+            let steered = &Mutex::new(SteeredCall::new(&self.outages, request));
+            let attempt =
+                |broker, time_left| async move { steered.lock().await.attempt(&broker, time_left).await };
+            self.repeat(|| self.call_with(attempt)).await
+        };
+        let response = report(outcome, callbacks)?;
         Ok(Stored {
             partitions: response.partitions,
             offsets: response.offsets,
@@ -110,7 +121,8 @@ impl Client {
             compression: options.compression.into(),
         };
 
-        let response = report(self.repeat(request, rpc!(producer.produce_atomic)).await, callbacks)?;
+        let outcome = self.repeat(|| self.call(request.clone(), rpc!(producer.produce_atomic))).await;
+        let response = report(outcome, callbacks)?;
         Ok(Stored {
             partitions: response.partitions,
             offsets: response.offsets,
@@ -129,18 +141,16 @@ impl Client {
         (writes, callbacks)
     }
 
-    /// Sends a request until it succeeds or cannot, also after an unknown outcome and while no broker is up.
-    async fn repeat<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
+    /// Makes a call until it succeeds or cannot, also after an unknown outcome and while no broker is up.
+    async fn repeat<Res, Called: Future<Output = Result<Res, ClientError>>>(
         &self,
-        request: Req,
-        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
+        call: impl Fn() -> Called,
     ) -> Result<Res, ClientError> {
         let began = Instant::now();
         let mut backoff = self.backoff();
         let mut is_in_doubt = false;
         loop {
-            let attempt =
-                timeout(CALL_TIME_MAX.saturating_sub(began.elapsed()), self.call(request.clone(), &send));
+            let attempt = timeout(CALL_TIME_MAX.saturating_sub(began.elapsed()), call());
             let error = match attempt.await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => error,

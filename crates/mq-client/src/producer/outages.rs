@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-/// How long a partition may fail before its waiting records without a key go elsewhere. An election is shorter.
-const DIVERT_AFTER: Duration = Duration::from_secs(3);
+use crate::steering::DIVERT_AFTER;
+
 /// How long after its last failure a partition is tried again, if no other record finds out sooner.
 const FORGET_AFTER: Duration = Duration::from_secs(10);
 

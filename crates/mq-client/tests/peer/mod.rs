@@ -94,6 +94,12 @@ fn hand_over<Request, Response: Send + 'static>(
     Box::pin(ReceiverStream::new(stream))
 }
 
+/// A ProduceMany request that the test responds to. Its stream ends when this is dropped.
+pub(crate) struct ManyCall {
+    pub(crate) calls: Vec<v1::ProduceOnceRequest>,
+    pub(crate) responses: mpsc::Sender<Result<v1::ProduceManyResponse, Status>>,
+}
+
 /// Responds to DescribeTopic.
 pub(crate) type OnDescribe =
     dyn FnMut(&Request<v1::DescribeTopicRequest>) -> Result<v1::Topic, Status> + Send;
@@ -106,6 +112,8 @@ pub(crate) struct Peer {
     pub(crate) on_describe: Arc<Mutex<Box<OnDescribe>>>,
     /// If set, the test serves produce streams itself, and `on_produce` is not used.
     pub(crate) produce_calls: Option<mpsc::Sender<ProduceCall>>,
+    /// If set, the test serves ProduceMany.
+    pub(crate) many_calls: Option<mpsc::Sender<ManyCall>>,
     /// If set, the test serves fetch streams itself, and `on_fetch` is not used.
     pub(crate) fetch_calls: Option<mpsc::Sender<FetchCall>>,
     pub(crate) next_producer_id: Arc<AtomicI64>,
@@ -136,6 +144,7 @@ impl Peer {
             }))),
             on_describe: Arc::new(Mutex::new(Box::new(topic))),
             produce_calls: None,
+            many_calls: None,
             fetch_calls: None,
             next_producer_id: Arc::new(AtomicI64::new(1)),
             producer_id_max: i64::MAX,
@@ -150,6 +159,12 @@ impl Peer {
     pub(crate) fn with_produce_calls() -> (Peer, mpsc::Receiver<ProduceCall>) {
         let (calls, taken) = mpsc::channel(WAITING_MAX);
         (Peer { produce_calls: Some(calls), ..Peer::new() }, taken)
+    }
+
+    /// A broker whose ProduceMany requests the test serves.
+    pub(crate) fn with_many_calls() -> (Peer, mpsc::Receiver<ManyCall>) {
+        let (calls, taken) = mpsc::channel(WAITING_MAX);
+        (Peer { many_calls: Some(calls), ..Peer::new() }, taken)
     }
 
     /// A broker whose fetch streams the test serves.
@@ -225,6 +240,17 @@ impl ProducerService for Peer {
             (on_produce.lock().expect("no panic while it is held"))(request)
         });
         Ok(Response::new(Box::pin(responses)))
+    }
+
+    async fn produce_many(
+        &self,
+        request: Request<v1::ProduceManyRequest>,
+    ) -> Result<Response<Responses<v1::ProduceManyResponse>>, Status> {
+        let many_calls = self.many_calls.as_ref().ok_or_else(|| Status::unimplemented("not in this test"))?;
+        let (responses, stream) = mpsc::channel(WAITING_MAX);
+        let handed_over = many_calls.try_send(ManyCall { calls: request.into_inner().calls, responses });
+        handed_over.unwrap_or_else(|_| panic!("the test takes all requests"));
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
     async fn init_producer(
