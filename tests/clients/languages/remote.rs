@@ -40,6 +40,16 @@ impl Thread {
         self.connection.get_mut().write_all(format!("{line}\n").as_bytes()).expect("the thread listens");
     }
 
+    /// Begins a step, and does not wait for its [`Thread::reply`].
+    pub(crate) fn begin(&mut self, step: &str) {
+        self.write_line(step);
+    }
+
+    #[track_caller]
+    pub(crate) fn reply(&mut self) -> String {
+        self.read_line("the reply to a step")
+    }
+
     /// Returns the reply to a step.
     #[track_caller]
     pub(crate) fn ask(&mut self, step: &str) -> String {

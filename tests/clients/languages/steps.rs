@@ -1,6 +1,8 @@
 //! The list of steps. Each gets a running cluster and a topic name of its own, and leaves all brokers running.
 
-use crate::conformance::{calls, faults, handlers, hosts, jobs, logins, outages, owners, poison, shop};
+use crate::conformance::{
+    calls, faults, handlers, hosts, jobs, keys, links, logins, outages, owners, poison, shop,
+};
 use crate::scene::Scene;
 use crate::{examples, packages, stubs};
 
@@ -21,10 +23,11 @@ const fn long(name: &'static str, run: fn(&mut Scene)) -> Step {
     Step { is_short: false, ..short(name, run) }
 }
 
-pub(crate) const STEPS: [Step; 46] = [
+pub(crate) const STEPS: [Step; 49] = [
     short("create", calls::create),
     short("send", calls::send),
     short("keyed", calls::keyed),
+    short("keys", keys::concurrent_calls),
     short("read", calls::read),
     short("errors", calls::errors),
     short("tail", calls::tail),
@@ -52,6 +55,8 @@ pub(crate) const STEPS: [Step; 46] = [
     short("partition", outages::unavailable_partition),
     short("stalled", owners::stalled_sends),
     short("silent", jobs::silent_broker),
+    long("diverted", outages::diverted_dead_letters),
+    long("slow-link", links::slow_link),
     long("timeouts", outages::own_timeouts),
     long("standby", outages::switchover),
     short("login", logins::login),

@@ -6,6 +6,8 @@ pub(crate) mod faults;
 pub(crate) mod handlers;
 pub(crate) mod hosts;
 pub(crate) mod jobs;
+pub(crate) mod keys;
+pub(crate) mod links;
 mod load;
 pub(crate) mod logins;
 pub(crate) mod outages;

@@ -2,6 +2,7 @@
 
 use super::{assert_each_once, collect_numbers, let_pass};
 use crate::program::Program;
+use crate::remote::Remote;
 use crate::scene::Scene;
 use mq_tests::cluster::{Cluster, Port};
 use mq_tests::process::scratch;
@@ -43,6 +44,26 @@ pub(crate) fn unavailable_partition(scene: &mut Scene) {
     }
     scene.endpoints.rotate_right(holder + 1);
     assert_eq!((0..3).map(|partition| scene.records(partition).len()).sum::<usize>(), 2 * COUNT + 3);
+}
+
+/// A consumer's dead letters have no key from the application, so they avoid an unavailable partition.
+pub(crate) fn diverted_dead_letters(scene: &mut Scene) {
+    const COUNT: usize = 20;
+    let holder = scene.on_topic("diverted-dead", |scene| scene.create_topic_with(3, 1, &[]));
+    scene.create_topic(1);
+    scene.append_values(["bad"; COUNT]);
+    scene.cluster.stop(holder);
+
+    let mut remote = Remote::start(scene);
+    remote.main.run("consume diverted ask");
+    for _ in 0..COUNT {
+        remote.next("record diverted bad").end_with("fail no use");
+        remote.next("failure diverted bad 1").end_with("dead diverted-dead");
+    }
+    scene.wait_until_committed(COUNT as i64);
+
+    scene.cluster.start_all();
+    assert_eq!(scene.committed_values("diverted-dead", COUNT).len(), COUNT);
 }
 
 /// The only broker is down for longer than the delivery timeout. No record fails before it has waited for that long itself.

@@ -1,5 +1,6 @@
 //! One caller's trouble stays with that caller: which job waits for a send, and who is told of its failure.
 
+use super::keys::StalledCalls;
 use crate::remote::{Remote, Thread};
 use crate::scene::Scene;
 
@@ -104,9 +105,11 @@ fn assert_reported_once(sender: &mut Thread) {
     }
 }
 
-/// Sends that wait for an unavailable partition delay the job that has made them, and no other job or commit.
+/// Sends that wait for an unavailable partition delay the job that has made them, and no other job or commit. Neither
+/// they nor keyed calls to that partition delay sends and keyed calls to a healthy one.
 pub(crate) fn stalled_sends(scene: &mut Scene) {
     let holder = scene.on_topic("stalled-out", |scene| scene.create_topic_with(1, 1, &[]));
+    scene.on_topic("stalled-healthy", |scene| scene.create_topic(1));
     scene.create_topic(1);
     scene.cluster.stop(holder);
     scene.append_values(["sender", "bystander"]);
@@ -125,9 +128,12 @@ pub(crate) fn stalled_sends(scene: &mut Scene) {
     remote.next("record stalled bystander").succeed();
     scene.wait_until_committed(2);
     scene.wait_for_queue(|queue| queue.locked_count == 1 && queue.oldest_offset == 0);
+    let calls = StalledCalls::begin(&mut remote, "stalled-out", "stalled-healthy");
 
     scene.cluster.start_all();
+    calls.finish();
     scene.wait_until_settled(2);
-    assert_eq!(scene.committed_values("stalled-out", 2).len(), 2);
+    let count = 2 + StalledCalls::COUNT;
+    assert_eq!(scene.committed_values("stalled-out", count).len(), count);
     remote.assert_no_other_handler();
 }

@@ -106,6 +106,10 @@ class Remote:
         else:
             self.observe(self.producer.send(topic, value), how)
 
+    def once(self, topic, key, value, delay_ms):
+        stored = self.client.produce(topic, value, idempotency_key=key, delay=int(delay_ms) / 1000 or None)
+        return f"{stored.partitions[0]} {stored.offsets[0]} {str(stored.is_repeat).lower()}"
+
     def observe(self, future, how):
         if how == "wait":
             future.result()

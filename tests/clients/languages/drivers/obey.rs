@@ -89,6 +89,9 @@ impl Program {
             }
             ["ambient"] => return Ok(AMBIENT.try_with(|()| "set").unwrap_or("unset").to_owned()),
             ["send", topic, value, how] => self.send(topic, value, how).await?,
+            ["once", topic, key, value, delay] => {
+                return self.once(topic, key, value, milliseconds(delay)).await;
+            }
             ["flush"] => self.flush().await?,
             ["close"] => self.close().await?,
             ["bytes", topic] => return self.send_bytes(topic).await,
@@ -150,6 +153,22 @@ impl Program {
             }
         }
         Ok(())
+    }
+
+    async fn once(
+        &self,
+        topic: &str,
+        key: &str,
+        value: &str,
+        delay: Duration,
+    ) -> Result<String, ClientError> {
+        let mut record = ProducerRecord::value(value.to_owned());
+        if !delay.is_zero() {
+            record = record.with_delay(delay);
+        }
+        let options = KeyedOptions::default().with_idempotency_key(key);
+        let stored = self.clients[0].produce_once(topic, [record], options).await?;
+        Ok(format!("{} {} {}", stored.partitions[0], stored.offsets[0], stored.is_repeat))
     }
 
     async fn send_bytes(&self, topic: &str) -> Result<String, ClientError> {
