@@ -325,7 +325,7 @@ class Checks {
       admin.createTopic("keyed", 1);
       admin.createTopic("batched", partitionsCount);
       final var before = beginKeyedCall(client, "before", "keyed", small.build());
-      final var large = beginKeyedCall(client, "large", "keyed", Message.of(new byte[100_000]));
+      final var large = beginKeyedCall(client, "large", "keyed", Message.of(new byte[200_000]));
       final var after = beginKeyedCall(client, "after", "keyed", small.build());
       gate.complete("token");
       expect(
