@@ -92,7 +92,7 @@ fn of_kafka_groups(Config { groups, .. }: &Config) -> Vec<Row> {
             "",
         ),
         (
-            "idempotency keys, in each of 8 coordinators",
+            "keys of atomic calls, in each of 8 coordinators",
             Bytes(groups.idempotency_bytes_max),
             "groups.idempotency_bytes_max",
             None,

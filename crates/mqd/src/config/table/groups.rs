@@ -21,11 +21,12 @@ section! {
     /// The maximum size of groups and offsets in each of the eight coordinators, at about 300 bytes per
     /// offset. Above it, new groups and offsets are rejected.
     state_bytes_max: Size(MIB..=mq_broker::GROUP_STATE_BYTES_MAX as u64) = BROKER.groups.state_bytes_max as u64;
-    /// The deduplication window: how long a call's idempotency key is retained after its first attempt.
+    /// The deduplication window: how long a call's idempotency key is retained after its first attempt. A topic can
+    /// set its own with idempotency.window.ms, except for atomic calls.
     idempotency_window: Duration(seconds(120)..=millis(mq_broker::KEY_WINDOW_MS_MAX)) = millis(BROKER.groups.key_window_ms);
-    /// The maximum size of idempotency keys in each of the eight coordinators. A call to one partition takes
-    /// 40 bytes. Other calls, and atomic ones, take about 160 bytes plus 16 per partition. From a quarter of
-    /// this limit, calls are throttled so that it is never exceeded.
+    /// The maximum size of the keys of atomic calls in each of the eight coordinators. A call takes about 160
+    /// bytes plus 16 per partition. From a quarter of this limit, calls are throttled so that it is never
+    /// exceeded. Partitions keep the keys of other calls, within a share of limits.memory_bytes_max.
     idempotency_bytes_max: Size(MIB / 16..=mq_broker::KEY_BYTES_MAX as u64) = BROKER.groups.key_bytes_max as u64;
     /// The maximum number of members per group.
     members_max: Number(1..=10_000) = BROKER.groups.members_max;
