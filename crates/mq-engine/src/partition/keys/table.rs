@@ -157,7 +157,10 @@ impl KeyTable {
 
     /// Adds the keys of a backup. A standby's earlier ones stay until they have expired on the primary.
     pub(super) fn load(&mut self, saved: &[u8]) {
-        self.add(&checked(saved).expect("the entry was checked"));
+        let saved = checked(saved).expect("the entry was checked");
+        self.add(&saved);
+        // The clock of a former primary may be ahead, and would make these keys expire early.
+        self.clock_ms = saved.clock_ms;
     }
 
     fn add(&mut self, wire: &TableWire) {
