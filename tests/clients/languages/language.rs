@@ -59,6 +59,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             "go vet -C ../../go ./...",
             "go vet -C ../../go/mqotel .",
             "go test -C ../../go ./...",
+            "go vet -C ../../../benches/features .",
             "go vet -C ../../../benches/jobs .",
             // The committed stubs must be those of the present `.proto` files.
             "cp -r ../../go/v1 ../../go/committed",
@@ -87,6 +88,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             // The generated code has warnings, so Maven cannot fail on those of the library.
             "javac -Xlint:all -Werror -cp 'driver/target/dependency/*' -d target/lint $(find ../../java/src -name '*.java')",
             "mvn --quiet --file ../../../benches/jobs/java compile",
+            "mvn --quiet --file ../../../benches/features/java compile",
         ],
     },
     Language {
@@ -99,6 +101,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             ("drivers/package.test.cjs", "package.test.cjs"),
             ("drivers/handlers.test.cjs", "handlers.test.cjs"),
             ("drivers/exit.test.cjs", "exit.test.cjs"),
+            ("drivers/sender.test.cjs", "sender.test.cjs"),
         ],
         install: Some(
             "npm install --no-save ../../node/mq-client-0.1.16.tgz esbuild@0.28.2 \
@@ -109,10 +112,13 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             "node package.test.cjs",
             "node handlers.test.cjs",
             "node exit.test.cjs",
+            "node sender.test.cjs",
             "npx esbuild package.test.cjs --bundle --minify --platform=node --outfile=../../../bundle.cjs",
             "node ../../../bundle.cjs",
             "npm install --prefix ../../../benches/jobs/node --no-save ../../node/mq-client-0.1.16.tgz",
             "npm run --prefix ../../../benches/jobs/node build",
+            "npm install --prefix ../../../benches/features/node --no-save ../../node/mq-client-0.1.16.tgz",
+            "npm run --prefix ../../../benches/features/node build",
         ],
     },
     Language {
@@ -171,7 +177,7 @@ impl Language {
         if self.copy_root().exists() {
             fs::remove_dir_all(self.copy_root()).expect("the target directory is writable");
         }
-        for directory in ["proto", "benches/jobs"] {
+        for directory in ["proto", "benches/features", "benches/jobs"] {
             copy(&root().join(directory), &self.copy_root().join(directory));
         }
         for (from, to) in self.additions {
