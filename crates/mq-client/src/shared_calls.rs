@@ -27,8 +27,8 @@ const REQUEST_CALLS_MAX: usize = 4_096;
 const UNRECEIVED_REQUESTS_MAX: usize = 2;
 /// A broker allows 256 streams on a connection, which the client's other calls need too.
 const OPEN_REQUESTS_MAX: usize = 192;
-/// When this many requests are received and still open, further ones get [`CROWDED_TIMEOUT`]. Otherwise the calls to an
-/// unavailable partition would occupy all streams.
+/// When this many requests are received and still open, further ones that are not full get [`CROWDED_TIMEOUT`]. Otherwise
+/// the calls to an unavailable partition would occupy all streams.
 const CROWDED_REQUESTS_MIN: usize = 64;
 const CROWDED_TIMEOUT: Duration = Duration::from_millis(500);
 /// A call that is about to time out does not shorten the time of the others in its request below this.

@@ -181,6 +181,24 @@ fn a_request_that_ends_without_an_outcome_leaves_its_call_in_doubt() {
 }
 
 #[test]
+fn requests_get_a_short_timeout_before_hanging_calls_occupy_all_streams() {
+    run(async {
+        let mut scene = Scene::start().await;
+        let mut hanging = Vec::new();
+        for number in 0..100 {
+            let call = scene.spawn_numbered(number);
+            let request = scene.next().await;
+            if request.metadata.get("grpc-timeout").unwrap() == "500000u" {
+                break;
+            }
+            request.responses.send(Ok(v1::ProduceManyResponse::default())).await.unwrap();
+            hanging.push((call, request));
+        }
+        assert!((64..100).contains(&hanging.len()), "{} requests have a long timeout", hanging.len());
+    });
+}
+
+#[test]
 fn a_made_up_key_moves_after_a_refusal_and_later_calls_avoid_the_partition() {
     run(async {
         let mut scene = Scene::start().await;

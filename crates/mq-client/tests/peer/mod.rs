@@ -97,6 +97,7 @@ fn hand_over<Request, Response: Send + 'static>(
 /// A ProduceMany request that the test responds to. Its stream ends when this is dropped.
 pub(crate) struct ManyCall {
     pub(crate) calls: Vec<v1::ProduceOnceRequest>,
+    pub(crate) metadata: tonic::metadata::MetadataMap,
     pub(crate) responses: mpsc::Sender<Result<v1::ProduceManyResponse, Status>>,
 }
 
@@ -248,7 +249,8 @@ impl ProducerService for Peer {
     ) -> Result<Response<Responses<v1::ProduceManyResponse>>, Status> {
         let many_calls = self.many_calls.as_ref().ok_or_else(|| Status::unimplemented("not in this test"))?;
         let (responses, stream) = mpsc::channel(WAITING_MAX);
-        let handed_over = many_calls.try_send(ManyCall { calls: request.into_inner().calls, responses });
+        let (metadata, _, request) = request.into_parts();
+        let handed_over = many_calls.try_send(ManyCall { calls: request.calls, metadata, responses });
         handed_over.unwrap_or_else(|_| panic!("the test takes all requests"));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
