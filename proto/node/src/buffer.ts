@@ -1,5 +1,5 @@
 /**
- * Limits the memory of the records that `send` and `sendOnce` have accepted and that are not settled yet.
+ * Limits the memory of the records that `send` has accepted and that are not settled yet.
  *
  * `send` cannot block, and a record that waited for room would take as much memory as one in the buffer. A full buffer
  * therefore refuses records, and a program that sends faster than the brokers can store waits for room first.

@@ -99,8 +99,8 @@ export class Client {
 
   /**
    * Stores a record once for its idempotency key, even if another process repeats the call within the topic's
-   * `idempotency.window.ms`, by default five minutes. Concurrent calls share requests and `bufferBytes` with `send`, but are
-   * stored in any order. The signal ends the wait, and the record may then have been stored.
+   * `idempotency.window.ms`, by default five minutes. Concurrent calls share requests with `send`, but are stored in any
+   * order. The signal ends the wait, and the record may then have been stored.
    */
   sendOnce(
     idempotencyKey: string,
@@ -120,8 +120,7 @@ export class Client {
       }
 
       options.signal?.throwIfAborted();
-      const call = new KeyedCall(this.#keyedCalls, key, name, converted);
-      call.start(this.#buffer.admit(settler, call.sizeBytes), options.signal);
+      new KeyedCall(this.#keyedCalls, key, name, converted).start(settler, options.signal);
     } catch (error) {
       settler.reject(error);
     }

@@ -189,17 +189,17 @@ test("the window follows the time until the first response", () => {
   assert.equal(window.room.sizeBytes, 0);
 });
 
-test("a keyed call ends at its signal or its timeout, and frees its share of the buffer", LIMIT, async (context) => {
+test("a keyed call ends at its signal or its timeout, and is not refused for the buffer of sends", LIMIT, async (context) => {
   const broker = await scriptedBroker(context);
   broker.serve = (stream) => respond(stream, () => HANG);
   const client = connect(context, [broker], { bufferBytes: 1 });
   const stopping = new AbortController();
 
   const aborted = client.sendOnce("a", "t", EMPTY, { signal: stopping.signal });
-  await assert.rejects(client.sendOnce("b", "t", EMPTY), { reason: "RESOURCE_EXHAUSTED", outcomeUnknown: false });
+  const second = client.sendOnce("b", "t", EMPTY, { signal: stopping.signal });
   if (broker.requests.length === 0) await once(broker, "request");
   stopping.abort(new Error("enough"));
-  await assert.rejects(aborted, /enough/);
+  await Promise.all([aborted, second].map((call) => assert.rejects(call, /enough/)));
   await assert.rejects(client.sendOnce("c", "t", EMPTY, { signal: stopping.signal }), /enough/);
 
   const impatient = connect(context, [broker], { timeoutMs: 300 });
