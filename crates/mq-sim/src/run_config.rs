@@ -239,6 +239,7 @@ impl RunConfig {
             groups,
             contest: draw_contest(&mut Random::new(seed, "contest"), &groups),
             has_keyed_calls: false,
+            partition_keys_from_us: None,
             jobs,
             publishers,
             has_decisions: extras.has_decisions,
@@ -264,6 +265,8 @@ impl RunConfig {
         if random.one_in(4) {
             self.groups.of_engine.key_bytes_max = 10_000;
         }
+        let later_us = random.below(20_000_000);
+        self.partition_keys_from_us = *random.pick(&[Some(0), Some(0), Some(later_us), None]);
         self
     }
 

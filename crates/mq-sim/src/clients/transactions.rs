@@ -87,7 +87,7 @@ impl Transactions {
             attempts: Vec::new(),
             rivals: Rivals::new(config.seed),
             crowd: Crowd::default(),
-            callers: Callers::new(config.seed),
+            callers: Callers::new(config),
             stragglers: Vec::new(),
             held_back: BTreeMap::new(),
             leaders: BTreeMap::new(),

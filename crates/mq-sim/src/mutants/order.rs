@@ -48,6 +48,8 @@ const HINTS: &[(Hint, &[&str])] = &[
         &["transactions", "marker", "abort", "/staging", "/backup_point", "last_stable", "lapsed_hold"],
     ),
     (Hint::Feature(Feature::KeyedCalls), &["/keys", "/attempt"]),
+    (Hint::Run(has_partition_keys), &["/partition/keys", "/keys/placing", "closed_table"]),
+    (Hint::Run(|run| !has_partition_keys(run)), &["/attempt", "packed_keys", "refusal_speaks", "repeat_"]),
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
     (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters", "/client/tenure"]),
     (Hint::Feature(Feature::Moves), &["/client/tenure"]),
@@ -164,6 +166,10 @@ const HINTS: &[(Hint, &[&str])] = &[
     ),
     (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
 ];
+
+fn has_partition_keys(run: &RunConfig) -> bool {
+    run.level >= mq_model::keys::PARTITION_KEYS.level && run.partition_keys_from_us.is_some()
+}
 
 impl Hint {
     fn fits(self, config: &RunConfig) -> bool {

@@ -12,6 +12,7 @@ use super::CallKind;
 use crate::client_api::ClientRequest;
 use crate::clients::{ClientIo, Clients};
 use crate::random::Random;
+use crate::run_config::RunConfig;
 use crate::{payload, sometimes};
 use in_partitions::{Cluster, Walk};
 pub(crate) use judge::Judge;
@@ -113,15 +114,15 @@ pub(super) enum Sent {
 }
 
 impl Callers {
-    pub(super) fn new(seed: u64) -> Callers {
+    pub(super) fn new(config: &RunConfig) -> Callers {
         Callers {
-            random: Random::new(seed, "callers"),
+            random: Random::new(config.seed, "callers"),
             running: BTreeMap::new(),
             attempts_count: 0,
             repeats: Vec::new(),
             outbox: Vec::new(),
             unsent_settles: BTreeMap::new(),
-            cluster: Cluster::new(seed),
+            cluster: Cluster::new(config),
             judge: Judge::default(),
         }
     }

@@ -7,6 +7,7 @@ use super::judge::{self, Content, Place, Serial};
 use super::{Next, PARTITIONS_COUNT, base_offset, group_reply};
 use crate::client_api::ClientRequest;
 use crate::random::Random;
+use crate::run_config::RunConfig;
 use crate::{payload, sometimes};
 use mq_groups::client::attempt::Step;
 use mq_model::api::{Acks, Error, Outcome, Produce};
@@ -26,8 +27,8 @@ const GROWTH_US_MAX: u64 = 6_000_000;
 /// What the brokers of the callers know.
 pub(super) struct Cluster {
     random: Random,
-    /// From when brokers use the partitions, if the level allows it. In some runs they never do.
-    raised_from_us: u64,
+    /// See [`RunConfig::partition_keys_from_us`].
+    raised_from_us: Option<u64>,
     is_raised: bool,
     has_faults: bool,
     partition_count: u32,
@@ -40,12 +41,10 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64) -> Cluster {
-        let mut random = Random::new(seed, "keys in partitions");
-        let later_us = random.below(20_000_000);
+    pub(super) fn new(config: &RunConfig) -> Cluster {
         Cluster {
-            raised_from_us: *random.pick(&[0, 0, later_us, u64::MAX]),
-            random,
+            random: Random::new(config.seed, "keys in partitions"),
+            raised_from_us: config.partition_keys_from_us,
             is_raised: false,
             has_faults: true,
             partition_count: 0,
@@ -58,7 +57,8 @@ impl Cluster {
 
     pub(super) fn advance(&mut self, image: &Arc<Image>, has_faults: bool, now_us: u64) {
         self.image = Arc::clone(image);
-        self.is_raised = image.has(PARTITION_KEYS) && now_us >= self.raised_from_us;
+        self.is_raised =
+            image.has(PARTITION_KEYS) && self.raised_from_us.is_some_and(|from_us| now_us >= from_us);
         self.has_faults = has_faults;
         if self.is_raised && now_us >= self.grows_at_us && (has_faults || self.partition_count == 0) {
             self.partition_count += 1;
