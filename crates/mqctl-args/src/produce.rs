@@ -53,7 +53,7 @@ pub struct Produce {
     pub no_idempotence: bool,
     /// Send all records in one deduplicated request: another run with this key within five minutes stores nothing,
     /// and prints the same offsets
-    #[arg(long, value_name = "KEY", conflicts_with_all = ["acks", "no_idempotence", "delay"],
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["acks", "no_idempotence"],
         value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub idempotency_key: Option<String>,
     /// Send all records in one atomic request, which stores all or none

@@ -149,7 +149,7 @@ async fn people_are_shown_ten_failures_and_scripts_all() {
 #[tokio::test]
 async fn a_second_run_with_an_idempotency_key_stores_nothing_and_prints_the_same() {
     let (mqctl, _broker) = broker_after(&["topic create t"]).await;
-    for flags in ["--idempotency-key one", "--idempotency-key two --atomic"] {
+    for flags in ["--idempotency-key one --delay 1h", "--idempotency-key two --atomic"] {
         let line = format!("produce t a b {flags}");
         assert_eq!(mqctl.json(&line).await, mqctl.json(&line).await);
 
