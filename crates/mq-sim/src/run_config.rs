@@ -166,6 +166,8 @@ pub struct RunConfig {
     pub(crate) contest: Option<Contest>,
     /// Whether clients make calls with idempotency keys. They do in most runs with transactions.
     pub(crate) has_keyed_calls: bool,
+    /// From when the brokers of these calls use the partitions, if the level allows it, in microseconds; `None`: never.
+    pub(crate) partition_keys_from_us: Option<u64>,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
     /// `None`: brokers publish nothing themselves. They do in about a sixth of the runs.
