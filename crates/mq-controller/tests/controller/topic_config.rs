@@ -47,6 +47,7 @@ fn the_defaults_are_those_of_kafka() {
         segment_ms: 604_800_000,
         deletes_acked: false,
         compaction: None,
+        key_window_ms: None,
     };
     assert_eq!(TopicConfig::default(), defaults);
     assert_eq!(TopicConfig::of(&topic(&[])), defaults);
@@ -54,8 +55,9 @@ fn the_defaults_are_those_of_kafka() {
 
 #[test]
 fn defaults_and_bounds_are_valid_and_values_out_of_bounds_are_not() {
-    let bounds: [(&str, i64, i64); 5] = [
-        ("max.message.bytes", 0, DEFAULTS),
+    let bounds: [(&str, i64, i64); 6] = [
+        ("idempotency.window.ms", 120_000, 86_400_000),
+        ("max.message.bytes", 0, 1 << 30),
         ("retention.bytes", i64::MIN, i64::MAX),
         ("retention.ms", -1, i64::MAX),
         ("segment.bytes", 65_536, 2_147_483_647),
@@ -96,6 +98,7 @@ fn every_config_sets_its_field() {
         ("min.compaction.lag.ms", "2"),
         ("max.compaction.lag.ms", "3"),
         ("min.cleanable.dirty.ratio", "0.25"),
+        ("idempotency.window.ms", "3600000"),
     ]));
     let expected = TopicConfig {
         tiering: Default::default(),
@@ -111,6 +114,7 @@ fn every_config_sets_its_field() {
         group_retention_ms: None,
         segment_bytes: Some(65_536),
         segment_ms: 1_000,
+        key_window_ms: Some(3_600_000),
         deletes_acked: false,
         compaction: Some(CompactionConfig {
             delete_retention_ms: 1,

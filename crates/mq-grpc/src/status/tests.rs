@@ -51,6 +51,8 @@ fn every_error() -> Vec<Error> {
         Error::PartlyAppended { appended: 1, failed: 1 },
         Error::PartlyStored { stored_count: 1, batch_count: 2, cause: Box::new(Error::DiskFull) },
         Error::AttemptForgotten,
+        Error::KeyKnown,
+        Error::PartitionsAdded,
         Error::UnknownGroup { group: "g".to_owned() },
         Error::RebalanceTimeout { member: "m".to_owned(), timeout_ms: 1 },
         Error::UnknownMember { group: "g".to_owned(), member: "m".to_owned() },
@@ -109,6 +111,8 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::PartlyAppended { .. }
             | Error::PartlyStored { .. }
             | Error::AttemptForgotten
+            | Error::KeyKnown
+            | Error::PartitionsAdded
             | Error::UnknownGroup { .. }
             | Error::UnknownMember { .. }
             | Error::RebalanceTimeout { .. }

@@ -198,13 +198,16 @@ mod tests {
 
     #[test]
     fn entries_are_found_until_their_run_expires() {
-        let mut ring = Ring::default();
-        for number in 0..5_000 {
-            ring.push([number; 7], number.into());
-            ring.expire(u64::from(number).saturating_sub(1_999), drop);
-        }
+        // The second ring's positions pass 2^32, where those in its buckets wrap around.
+        for first in [0, (1 << 32) - 4 * PAGE_ENTRIES_COUNT] {
+            let mut ring = Ring { start: first, end: first, ..Ring::default() };
+            for number in 0..5_000 {
+                ring.push([number; 7], number.into());
+                ring.expire(u64::from(number).saturating_sub(1_999), drop);
+            }
 
-        let is_found = |number: &u32| ring.find((*number).into(), |entry| entry[0] == *number).is_some();
-        assert_eq!(Vec::from_iter((0..6_000).filter(is_found)), Vec::from_iter(3_000..5_000));
+            let is_found = |number: &u32| ring.find((*number).into(), |entry| entry[0] == *number).is_some();
+            assert_eq!(Vec::from_iter((0..6_000).filter(is_found)), Vec::from_iter(3_000..5_000));
+        }
     }
 }

@@ -37,20 +37,16 @@ fn assert_has_exactly(table: &PackedTable, numbers: std::ops::Range<u64>) {
 
 #[test]
 fn keys_are_found_until_they_expire_and_free_what_they_were_charged() {
-    // The second table's positions pass 2^32, where those in its buckets wrap around.
-    for first in [0, (1 << 32) - 4 * PAGE_KEYS_COUNT] {
-        let mut table = PackedTable { start: first, end: first, ..PackedTable::default() };
-        let (mut held_bytes, mut end) = (0, 0);
-        for (added_count, before_ms) in [(1, 0), (2_999, 1_000), (3_000, 3_100), (500, 6_400), (0, 6_500)] {
-            for number in end..end + added_count {
-                held_bytes += table.add(&call(number), number, number).unwrap();
-            }
-            end += added_count;
-            table.expire(before_ms, |_, bytes| held_bytes -= bytes);
-            assert_has_exactly(&table, before_ms..end);
+    let (mut table, mut held_bytes, mut end) = (PackedTable::default(), 0, 0);
+    for (added_count, before_ms) in [(1, 0), (2_999, 1_000), (3_000, 3_100), (500, 6_400), (0, 6_500)] {
+        for number in end..end + added_count {
+            held_bytes += table.add(&call(number), number, number).unwrap();
         }
-        assert_eq!((held_bytes, table.oldest_ms()), (0, None));
+        end += added_count;
+        table.expire(before_ms, |_, bytes| held_bytes -= bytes);
+        assert_has_exactly(&table, before_ms..end);
     }
+    assert_eq!((held_bytes, table.oldest_ms()), (0, None));
 }
 
 #[test]
