@@ -4,6 +4,7 @@ mod advice;
 mod faults;
 mod fencing;
 mod identifiers;
+mod keys;
 mod last_copy;
 mod packs;
 mod roles;
