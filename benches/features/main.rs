@@ -95,7 +95,7 @@ impl Load {
             "plain" | "partitions-48" | "delay" | "retry" | "idempotency-key" | "atomic-2-topics"
             | "64-kib" | "one-caller" | "one-caller-once" => self.work(&self.topic, "w", 8, &[]).await?,
             "key-order" | "key-order-64-keys" => {
-                self.work(&self.topic, "w", 8, &[("key.order", "true")]).await?
+                self.work(&self.topic, "w", 8, &[("key.order", "true")]).await?;
             }
             "priority" => self.work(&self.topic, "w", 8, &[("priority.max", "9")]).await?,
             "fan-out-20" => {

@@ -47,12 +47,8 @@ impl Broker {
                 self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
             }
             ClientRequest::FindKeys(lookup) => {
-                self.request_engine(
-                    lookup.quorum,
-                    Request::FindKeys(lookup),
-                    (call, ReplyTo::Client),
-                    context,
-                );
+                let quorum = lookup.quorum;
+                self.request_engine(quorum, Request::FindKeys(lookup), (call, ReplyTo::Client), context);
             }
             ClientRequest::Latest { quorum } => {
                 self.request_engine(quorum, Request::ReadIndex { quorum }, (call, ReplyTo::Client), context);

@@ -108,7 +108,7 @@ impl Sorter {
         let once = Once::new(&self.client, &to, number, self.key_of(&call)?, call)?;
         match once.lane(&to) {
             _ if !self.are_coordinators_drained => {
-                self.futures.push(resume_or_store(self.client.clone(), to, once).boxed())
+                self.futures.push(resume_or_store(self.client.clone(), to, once).boxed());
             }
             Some(lane) => self.shared.entry(lane).or_insert_with(|| (to, Vec::new())).1.push(once),
             None => self.futures.push(store_together(self.client.clone(), to, vec![once]).boxed()),

@@ -47,12 +47,7 @@ impl Codec<call::Produce> for Append {
             confirmed_after: self.provenance.confirmed_after.map(|offset| offset.0),
             waives_default_size_limit: self.provenance.waives_default_size_limit,
             offer: self.provenance.offer.map(encode_offer).unwrap_or_default(),
-            call_keys: self
-                .call_keys
-                .as_ref()
-                .map(|it| CallKey::encode_all(&it.keys))
-                .unwrap_or_default()
-                .into(),
+            call_keys: self.call_keys.as_ref().map(|it| CallKey::encode_all(&it.keys)).unwrap_or_default(),
             partition_count: self.call_keys.map_or(0, |it| it.partition_count),
         }
     }

@@ -40,7 +40,7 @@ impl Request for FindKeys {
 
 impl Codec<call::FindKeys> for FindKeys {
     fn into_wire(self, _: &mut Attached) -> call::FindKeys {
-        call::FindKeys { keys: CallKey::encode_all(&self.keys).into(), fence: self.fence }
+        call::FindKeys { keys: CallKey::encode_all(&self.keys), fence: self.fence }
     }
 
     fn from_wire(message: call::FindKeys, attached: Attached) -> Option<Self> {
