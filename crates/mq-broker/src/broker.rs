@@ -57,6 +57,7 @@ pub(crate) struct Parts {
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) drained: Drained,
+    pub(crate) shared_calls: Arc<mq_node::lanes::Lanes<crate::session::SharedCalls>>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) surveyor: Arc<Surveyor>,

@@ -14,7 +14,7 @@ use mq_types::batch::{NewRecord, RecordHeader};
 use std::time::Duration;
 
 /// Records that are stored once, however often they are sent.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct KeyedProduce {
     /// Empty: the member and the offsets of `commit` stand for it.
     pub idempotency_key: String,

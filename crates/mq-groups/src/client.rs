@@ -3,5 +3,6 @@
 pub mod attempt;
 pub mod finisher;
 pub mod membership;
+pub mod shared;
 #[cfg(test)]
 mod tests;

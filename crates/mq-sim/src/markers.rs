@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 154] = [
+pub const ALL: [&str; 155] = [
     "a bit of a journal flipped",
     "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
@@ -130,6 +130,7 @@ pub const ALL: [&str; 154] = [
     "archive: an outdated object was uploaded again",
     "archive: the collector deleted an object",
     "archive: the store kept a part of an object",
+    "atomic calls shared a transaction",
     "bits flipped in all replicas of a quorum",
     "cleanup waited for a group",
     "decisions: a filter settled a record",

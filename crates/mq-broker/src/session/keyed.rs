@@ -2,6 +2,9 @@
 
 mod coordinated;
 mod in_partitions;
+mod shared;
+
+pub(crate) use shared::SharedCalls;
 
 use super::BrokerSession;
 use crate::api::{Error, invalid};
@@ -99,7 +102,7 @@ impl Sorter {
             let key = self.key_of(&call)?;
             let client = self.client.clone();
             self.futures.push(Box::pin(async move {
-                vec![(number, client.count_if_error(coordinated::store(&client, &call, key).await))]
+                vec![(number, client.count_if_error(shared::store(client.clone(), call, key).await))]
             }));
             return Ok(());
         }

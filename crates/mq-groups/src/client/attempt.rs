@@ -28,6 +28,8 @@ pub struct Call {
     pub is_atomic: bool,
     /// The offsets that an atomic call commits.
     pub commit: Option<Commit>,
+    /// See [`Claim::members`].
+    pub members: Vec<KeyedCall>,
 }
 
 /// What the shell does next.
@@ -164,8 +166,17 @@ impl Attempt {
         let Call { key, digest, former_digest, .. } = self.call;
         let plan = self.call.plan.as_ref().ok().cloned();
         let participants = plan.as_ref().filter(|_| self.call.is_atomic).map(|plan| self.participants(plan));
-        let claim =
-            Claim { key, digest, plan, participants, producer_id, former_digest, closes_table: false };
+        let members = self.call.members.clone();
+        let claim = Claim {
+            key,
+            digest,
+            plan,
+            participants,
+            producer_id,
+            former_digest,
+            closes_table: false,
+            members,
+        };
 
         self.asked = Asked::Claim;
         Step::Ask(Box::new(Action::Claim(Box::new(claim)).on(&key.name())))

@@ -4,12 +4,14 @@
 //! attempt sends the same batches under that producer, so the partitions recognise repeats as they do for any idempotent
 //! producer. An attempt that has all offsets *settles* the call, and later ones are answered from here.
 //!
-//! An atomic call also has a transaction, under the key's name. The entry that commits it completes the call.
+//! An atomic call also has a transaction, under the key's name. The entry that commits it completes the call, and its
+//! `members` if it is shared.
 //!
 //! From level 16, partitions keep the keys of calls that are not atomic. A broker first *closes* the table to such calls, so that
 //! a broker with older metadata cannot store a call here that a partition has too.
 
 mod idle_producers;
+mod members;
 mod pace;
 
 use super::draft::Draft;
@@ -84,6 +86,8 @@ impl KeyRules {
             draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms: 0, closed_at_ms: now_ms }));
         }
         let known = draft.state.keys.get(claim.key);
+        let shared_name = known.as_ref().and_then(|call| call.shared_in).map(KeyId::name);
+        let name = shared_name.as_deref().unwrap_or(name);
 
         if let Some(transaction) = info_of(draft, name) {
             if transaction.key.is_none() {
@@ -92,8 +96,10 @@ impl KeyRules {
                     format!("a producer has its transactional id {name:?}"),
                 ));
             }
-            if known.is_none() && transaction.phase() == TransactionPhase::Open {
-                time_out(draft, name); // it has outlasted its key
+            // The transaction has outlasted its key, or has the records of other calls too. No attempt can continue it.
+            let is_shared = shared_name.is_some() && !planted!("member_continues_shared_call");
+            if (known.is_none() || is_shared) && transaction.phase() == TransactionPhase::Open {
+                time_out(draft, name);
             }
         }
 
@@ -119,7 +125,7 @@ impl KeyRules {
         name: &str,
         claim: Claim,
     ) -> Result<Option<KeyedCall>, Error> {
-        let Claim { key, digest, plan, participants, producer_id, .. } = claim;
+        let Claim { key, digest, plan, participants, producer_id, members, .. } = claim;
         let Some(plan) = plan else { return Ok(None) };
         if participants.is_none() && draft.state.keys.closed_at_ms > 0 && !planted!("closed_table_takes_keys")
         {
@@ -136,16 +142,21 @@ impl KeyRules {
             claimed_at_ms: self.now_ms(draft),
             plan,
             producer: Some(producer),
+            members: members.iter().map(|member| member.key).collect(),
             ..KeyedCall::default()
         };
+        let members = members::new_members(draft, &call, members)?;
         let will_be_packed = participants.is_none();
-        self.pace.admit(draft, &call, will_be_packed)?;
+        self.pace.admit(draft, &call, &members, will_be_packed)?;
         if let Some(participants) = participants {
             begin_for_call(draft, name, key, producer, participants)?;
         }
 
         self.idle.take(producer);
         record_call(draft, &call);
+        for member in &members {
+            record_call(draft, member);
+        }
         Ok(Some(call))
     }
 
@@ -175,9 +186,10 @@ impl KeyRules {
         let Settle { key, producer, batches, .. } = settle;
 
         match (settlement, settled_call(draft, key, producer, batches)) {
-            (Settlement::Commit, Some(call)) => {
+            (Settlement::Commit, Some(mut call)) => {
                 let is_committed = decide_for_call(draft, name, producer, true);
                 if is_committed || planted!("aborted_call_counts_as_complete") {
+                    members::complete(draft, &mut call);
                     record_call(draft, &KeyedCall { is_complete: true, ..call });
                 }
             }
@@ -217,6 +229,7 @@ impl KeyRules {
         if call.is_complete {
             self.give_back(marker.producer, &call);
         } else {
+            members::forget(draft, &call);
             draft.record("", Fact::KeyForgotten(key));
         }
     }
@@ -275,7 +288,10 @@ fn record_call(draft: &mut Draft, call: &KeyedCall) {
         let is_replaced = known.producer.zip(call.producer).is_some_and(|(old, new)| old != new);
         assert!(!is_replaced, "partitions recognise a repeat only under the same producer");
     } else {
-        assert!(call.producer.is_some(), "a call begins with a producer");
+        assert!(
+            call.producer.is_some() != call.shared_in.is_some(),
+            "a call begins with a producer, or shares one"
+        );
         assert!(call.claimed_at_ms >= draft.state.keys.clock_ms, "the clock of keys never goes back");
     }
     draft.record("", Fact::KeyedCall(Box::new(call.clone())));

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const KEY_BYTES: usize = 128;
 const ROUTE_BYTES: usize = 32;
 const BATCH_BYTES: usize = 16;
+/// For each other key that a call names.
+const LINK_BYTES: usize = 20;
 
 #[derive(Clone, Default)]
 pub(crate) struct Keys {
@@ -157,8 +159,9 @@ impl Keys {
 }
 
 /// The memory that a key is charged with until it is packed. It does not change when batches get their offsets.
-pub(crate) fn key_bytes(KeyedCall { user, plan, .. }: &KeyedCall) -> usize {
-    KEY_BYTES + user.len() + plan.routes.len() * ROUTE_BYTES + plan.batches.len() * BATCH_BYTES
+pub(crate) fn key_bytes(KeyedCall { user, plan, shared_in, members, .. }: &KeyedCall) -> usize {
+    let plan_bytes = plan.routes.len() * ROUTE_BYTES + plan.batches.len() * BATCH_BYTES;
+    KEY_BYTES + user.len() + plan_bytes + (usize::from(shared_in.is_some()) + members.len()) * LINK_BYTES
 }
 
 fn decode(encoded: &[u8]) -> KeyedCall {

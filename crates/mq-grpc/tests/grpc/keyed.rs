@@ -4,6 +4,7 @@ use crate::running::{
     Connected, assert_refused, partition_of, reason, record, start, start_three, values, within,
 };
 use crate::users::of;
+use futures::future::join_all;
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_testkit::{eventually, require};
@@ -129,7 +130,7 @@ async fn attempts_that_run_together_store_their_records_once() {
     running.create("t", 3).await;
     let request = once("k", "t", &LETTERS);
 
-    let answers = futures::future::join_all((0..20).map(|_| running.once(&request))).await;
+    let answers = join_all((0..20).map(|_| running.once(&request))).await;
     let offsets = Vec::from_iter(answers.into_iter().map(|answer| answer.unwrap().offsets));
     assert!(offsets.iter().all(|other| *other == offsets[0]), "{offsets:?}");
     assert_eq!(running.stored("t").await.len(), LETTERS.len());
@@ -339,6 +340,50 @@ async fn an_atomic_call_stores_all_or_nothing_and_may_be_repeated() {
 
     let listed = running.anonymous().transactions().list_after("", 10, |_| true).await.unwrap();
     assert_eq!(listed, [], "a call keeps no transactional id");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_atomic_calls_share_markers_and_each_has_its_own_answer_at_any_broker() {
+    const COUNT: usize = 200;
+    let brokers = start_three().await;
+    brokers[0].create("t", 1).await;
+    brokers[0].create("u", 1).await;
+    let call = |number: usize| {
+        let (first, second) = (format!("{number}a"), format!("{number}b"));
+        atomic(&number.to_string(), &[("t", &first), ("u", &first), ("t", &second)])
+    };
+    let calls = Vec::from_iter((0..COUNT).map(call));
+    let last = atomic("last", &[("u", "last")]);
+    let send = async |broker: &Connected, call| {
+        eventually(async || broker.atomic(call).await.map_err(|status| status.to_string())).await
+    };
+    let answers = join_all(calls.iter().map(|call| send(&brokers[0], call))).await;
+
+    let stored = async |topic, count| {
+        eventually(async || {
+            let placed = brokers[1].placed(topic).await;
+            require(placed.len() == count, format!("{topic} has {} records", placed.len())).map(|()| placed)
+        })
+        .await
+    };
+    let (t, u) = (stored("t", 2 * COUNT).await, stored("u", COUNT).await);
+    for (number, answer) in answers.iter().enumerate() {
+        let place = |at: usize, letter| (0, answer.offsets[at], format!("{number}{letter}"));
+        assert!(t.contains(&place(0, 'a')) && u.contains(&place(1, 'a')) && t.contains(&place(2, 'b')));
+    }
+    let next_offset = send(&brokers[0], &last).await.offsets[0];
+    assert!(next_offset < 2 * COUNT as i64, "each of the calls has its own marker");
+
+    // Repeats and a reused key arrive among new calls.
+    let (new, reused) =
+        (Vec::from_iter((COUNT..2 * COUNT).map(call)), atomic("0", &[("t", "x"), ("u", "x")]));
+    let mixed = join_all(calls.iter().zip(&new).flat_map(<[_; 2]>::from).map(|call| send(&brokers[2], call)));
+    let (mixed, refusal) = tokio::join!(mixed, brokers[2].atomic(&reused));
+    assert_eq!(refusal.unwrap_err().code(), Code::InvalidArgument);
+    for (first, repeat) in answers.iter().zip(mixed.iter().step_by(2)) {
+        assert!(repeat.is_repeat && repeat.offsets == first.offsets, "{first:?} {repeat:?}");
+    }
+    stored("u", 2 * COUNT + 1).await;
 }
 
 #[tokio::test]

@@ -310,8 +310,8 @@ pub enum Error {
          you send them with another key"
     )]
     AttemptForgotten,
-    /// A partition has an idempotency key of the batch already. The caller's broker then looks the keys up.
-    #[error("the partition has an idempotency key of this batch already")]
+    /// A partition or a coordinator has one of several idempotency keys already. The caller's broker then looks the keys up.
+    #[error("an idempotency key of this batch is known already")]
     KeyKnown,
     /// A keyed batch was routed by outdated metadata. The caller's broker then routes it again.
     #[error("the topic has got more partitions since this batch was routed")]

@@ -36,6 +36,18 @@ impl Plan {
         TopicPartition::new(topic, PartitionId(batch.partition))
     }
 
+    /// Gives their offsets to the plans of the calls whose records this plan's batches have, in that order.
+    pub fn divide_among<'plan>(&self, members: impl IntoIterator<Item = &'plan mut Plan>) {
+        let mut rest = self.batches.clone();
+        for batch in members.into_iter().flat_map(|plan| &mut plan.batches) {
+            let at =
+                rest.binary_search_by_key(&(batch.route, batch.partition), |it| (it.route, it.partition));
+            let shared = &mut rest[at.expect("a shared call has a batch for each partition of its members")];
+            batch.base_offset = shared.base_offset;
+            shared.base_offset = shared.base_offset.map(|offset| offset + u64::from(batch.record_count));
+        }
+    }
+
     /// How many batches have an offset.
     pub fn stored_count(&self) -> usize {
         self.batches.iter().filter(|batch| batch.base_offset.is_some()).count()

@@ -71,7 +71,7 @@ impl Part {
 }
 
 /// The answer to a call.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
     /// Where each record is stored.
     pub places: Vec<(PartitionId, Offset)>,

@@ -48,7 +48,10 @@ const HINTS: &[(Hint, &[&str])] = &[
         &["transactions", "marker", "abort", "/staging", "/backup_point", "last_stable", "lapsed_hold"],
     ),
     (Hint::Feature(Feature::KeyedCalls), &["/keys", "/attempt"]),
-    (Hint::Run(has_partition_keys), &["/partition/keys", "/keys/placing", "closed_table"]),
+    (
+        Hint::Run(has_partition_keys),
+        &["/partition/keys", "/keys/placing", "closed_table", "/keys/members", "shared_call"],
+    ),
     (Hint::Run(|run| !has_partition_keys(run)), &["/attempt", "packed_keys", "refusal_speaks", "repeat_"]),
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
     (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters", "/client/tenure"]),

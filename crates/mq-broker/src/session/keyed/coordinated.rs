@@ -22,15 +22,29 @@ use mq_types::{Batch, Offset, PartitionId, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Stores an atomic call, or any call below level 16.
-pub(super) async fn store(
+/// For how long the keyless records of a coordinator's calls go to the same partition, in ms, so that the calls can share it.
+const STICKY_MS: u64 = 50;
+
+/// The plan that holds if this is the first attempt of a call.
+pub(super) fn plan_of(
     client: &BrokerSession,
     call: &KeyedProduce,
-    key: KeyId,
-) -> Result<KeyedAnswer, Error> {
-    let mut run = Run::new(client, call);
-    let plan = run.plan(key).await;
-    run.finish(key, plan).await
+    coordinator: Option<QuorumId>,
+) -> Result<Plan, Error> {
+    let image = client.node().images.current();
+    let turn = (wall_ms().unsigned_abs() / STICKY_MS).wrapping_add(coordinator.map_or(0, |quorum| quorum.0));
+    let mut topics = Vec::new();
+    let mut routes = Vec::new();
+    for name in &call.topics {
+        let topic = routing::resolve(&image, &named(name, 0))?.topic;
+        let keyless = client.publishing().keyless_partition(&topic, turn as u32);
+        routes.push(Route {
+            keyless: groups::TopicPartition::new(topic.id, PartitionId(keyless)),
+            partition_count: topic.partitions.len() as u32,
+        });
+        topics.push(topic);
+    }
+    Layout::new(call).plan(&topics, &routes)
 }
 
 /// Finishes a call that has begun below level 16; `None`: its coordinator does not have the key, and will not accept it.
@@ -60,11 +74,11 @@ pub(super) async fn resume(
 
     let problem = "an earlier attempt with this key has just given up".to_owned();
     let no_plan = Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
-    Run::new(client, call).finish(key, no_plan).await.map(Some)
+    Run::new(client, call).store(key, no_plan).await.map(Some)
 }
 
 /// One attempt at this broker.
-struct Run<'call> {
+pub(super) struct Run<'call> {
     client: &'call BrokerSession,
     call: &'call KeyedProduce,
     layout: Layout<'call>,
@@ -100,17 +114,12 @@ impl Drop for Settling {
 }
 
 impl<'call> Run<'call> {
-    fn new(client: &'call BrokerSession, call: &'call KeyedProduce) -> Run<'call> {
+    pub(super) fn new(client: &'call BrokerSession, call: &'call KeyedProduce) -> Run<'call> {
         Run { client, call, layout: Layout::new(call), high_watermarks: BTreeMap::new(), queued_bytes: 0 }
     }
 
-    async fn finish(mut self, key: KeyId, plan: Result<Plan, Error>) -> Result<KeyedAnswer, Error> {
-        let answer = self.take_steps(key, plan).await;
-        self.client.count_unstored(self.call.payload_bytes().saturating_sub(self.queued_bytes));
-        answer
-    }
-
-    async fn take_steps(&mut self, key: KeyId, plan: Result<Plan, Error>) -> Result<KeyedAnswer, Error> {
+    /// Stores the call by itself. See [`Call::plan`].
+    pub(super) async fn store(mut self, key: KeyId, plan: Result<Plan, Error>) -> Result<KeyedAnswer, Error> {
         let former_digest = fingerprint::former_digest(self.call);
         let has_level = self.client.node().images.current().has(PARTITION_KEYS);
         let digest = if has_level { fingerprint::digest(self.call) } else { former_digest };
@@ -121,7 +130,20 @@ impl<'call> Run<'call> {
             plan,
             is_atomic: self.call.is_atomic,
             commit: self.call.commit.clone(),
+            members: Vec::new(),
         };
+
+        let stored = self.take_steps(call).await;
+        self.client.count_unstored(self.call.payload_bytes().saturating_sub(self.queued_bytes));
+        self.answer(stored?).await
+    }
+
+    pub(super) async fn take_steps(&mut self, mut call: Call) -> Result<Stored, Error> {
+        if let Ok(plan) = &call.plan
+            && let Err(error) = self.prepare(plan).await
+        {
+            call.plan = Err(error);
+        }
 
         let caller = self.client.caller.clone();
         let (attempt, mut step) = Attempt::begin(call);
@@ -139,7 +161,7 @@ impl<'call> Run<'call> {
                 Step::Finish(ending) => {
                     attempt.finished(Box::pin(parts.transactions.finish(caller, &ending)).await)
                 }
-                Step::Respond(stored) => return self.answer(stored?).await,
+                Step::Respond(stored) => return stored,
             };
         }
     }
@@ -161,28 +183,16 @@ impl<'call> Run<'call> {
         self.client.node().router.confirmed_image(&self.client.caller).boxed()
     }
 
-    /// The plan that holds if this is the first attempt.
-    async fn plan(&mut self, key: KeyId) -> Result<Plan, Error> {
-        let image = self.client.node().images.current();
-        let mut topics = Vec::new();
-        let mut routes = Vec::new();
-        for name in &self.call.topics {
-            let topic = routing::resolve(&image, &named(name, 0))?.topic;
-            let keyless = self.client.publishing().keyless_partition(&topic, key.low as u32);
-            routes.push(Route {
-                keyless: groups::TopicPartition::new(topic.id, PartitionId(keyless)),
-                partition_count: topic.partitions.len() as u32,
-            });
-            topics.push(topic);
-        }
-        let plan = self.layout.plan(&topics, &routes)?;
-
+    /// Does what must precede the claim of this attempt's own plan.
+    async fn prepare(&mut self, plan: &Plan) -> Result<(), Error> {
+        self.layout.follow(&plan.routes);
         if self.call.is_atomic {
-            let partitions = plan.batches.iter().map(|batch| self.resolve(&image, &plan, batch));
+            let image = self.client.node().images.current();
+            let partitions = plan.batches.iter().map(|batch| self.resolve(&image, plan, batch));
             let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
             self.high_watermarks = Box::pin(self.client.transactions().high_watermarks(&partitions)).await;
         }
-        Ok(plan)
+        Ok(())
     }
 
     /// By the topic's id too, so that a repeat does not go to a new topic of the same name.

@@ -210,3 +210,46 @@ fn a_closed_table_takes_only_atomic_calls_and_is_drained_when_its_keys_have_expi
     groups.pass(WINDOW_MS + 2_000);
     assert!(groups.status(close(1)).is_drained);
 }
+
+/// The claim of a shared call, whose key's number is its producer id too.
+fn claim_shared(number: u64, members: &[u64]) -> Request {
+    let member =
+        |number: &u64| KeyedCall { key: key(*number), digest: 1, plan: plan(None), ..KeyedCall::default() };
+    let claim = Claim {
+        participants: Some(Participants { partitions: vec![partition(0)], groups: Vec::new() }),
+        producer_id: Some(number.cast_signed()),
+        members: members.iter().map(member).collect(),
+        ..joinable(number)
+    };
+    Action::Claim(Box::new(claim)).on(&key(number).name())
+}
+
+#[test]
+fn the_members_of_a_committed_call_keep_their_own_offsets_over_a_restart() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim_shared(9, &[1, 2]));
+    groups.restart(0);
+    let ending = groups.status(settle(9, Settlement::Commit)).ending;
+
+    let repeat = groups.status(claim_as(2, None, true));
+    assert_eq!(repeat.call.map(|call| (call.is_complete, call.plan)), Some((true, plan(Some(6)))));
+    assert_eq!(repeat.ending, ending, "a repeat helps to write the markers");
+    for members in [[2, 3], [3, 3]] {
+        assert_eq!(groups.call(claim_shared(8, &members)), Err(Error::KeyKnown));
+    }
+    assert!(!groups.knows(3));
+}
+
+#[test]
+fn the_retry_of_a_member_aborts_its_shared_call_which_frees_all_keys() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim_shared(9, &[1, 2]));
+
+    let retry = groups.status(claim_as(1, Some(1), true));
+    let ending = retry.ending.expect("the transaction is decided");
+    assert!(retry.call.is_none() && !ending.marker.is_commit);
+    assert!(groups.status(settle(9, Settlement::Commit)).call.is_some_and(|call| !call.is_complete));
+
+    groups.ok(Action::Complete(ending.marker).on(&ending.id));
+    assert!(!groups.knows(1) && !groups.knows(2) && !groups.knows(9));
+}

@@ -26,6 +26,7 @@ fn writing(call: KeyedCall, commit: Option<Commit>) -> Attempt {
         plan,
         is_atomic: commit.is_some(),
         commit,
+        members: Vec::new(),
     });
     assert!(matches!(attempt.coordinator_replied(status(Some(call))), Step::Write(_)));
     attempt

@@ -24,16 +24,18 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Lets a new call add its key, or says when to try again.
+    /// Lets a new call add its key and those of its members, or says when to try again.
     pub(super) fn admit(
         &mut self,
         draft: &Draft,
         call: &KeyedCall,
+        members: &[KeyedCall],
         will_be_packed: bool,
     ) -> Result<(), Error> {
         draft.check_may_grow()?;
 
-        let (user, now_ms, open_bytes) = (&call.user, call.claimed_at_ms, key_bytes(call));
+        let (user, now_ms) = (&call.user, call.claimed_at_ms);
+        let open_bytes = key_bytes(call) + members.iter().map(key_bytes).sum::<usize>();
         let held_bytes = draft.state.keys.held_by(user);
         let free_bytes = draft.options.key_bytes_max.saturating_sub(draft.state.keys.size_bytes());
         let room_bytes = if user.is_empty() { free_bytes } else { room(held_bytes, free_bytes) };

@@ -3,10 +3,12 @@
 //! Clients repeat a call after a failure, while an attempt still runs, and long after its answer. Brokers lose replies, are
 //! refused, stall and die. Each attempt sees its own number of partitions, as if some had been added.
 //!
-//! This file has the attempts whose key a coordinator keeps, and `in_partitions` the others.
+//! This file has the attempts whose key a coordinator keeps, `shared` lets some of them share a transaction, and
+//! `in_partitions` has the others.
 
 mod in_partitions;
 mod judge;
+mod shared;
 
 use super::CallKind;
 use crate::client_api::ClientRequest;
@@ -20,7 +22,7 @@ use judge::{Content, Place, Serial};
 use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
 use mq_model::api::{self, Acks, Error, Outcome, Produce};
 use mq_model::controller;
-use mq_model::groups::keys::{Claim, KeyId, KeyRequests, Settle, Settlement};
+use mq_model::groups::keys::{Claim, KeyRequests, Settle, Settlement};
 use mq_model::groups::{Action, Commit, FetchOffsets, PartitionOffset, Reply, Request, TransactionRequest};
 use mq_model::image::Topic;
 use mq_types::{ErrorReason, QuorumId};
@@ -56,7 +58,10 @@ pub(crate) struct Callers {
 
 /// An attempt at a broker.
 struct Running {
+    /// The call, or the first of `members`.
     serial: Serial,
+    /// Empty unless the attempt is that of a shared call.
+    members: Vec<shared::Member>,
     attempt: Attempt,
     /// The next step, and when it is taken; `None`: requests are on their way.
     next: Option<(u64, Next)>,
@@ -139,8 +144,11 @@ impl Callers {
             has_offset: self.random.one_in(2),
             is_fenced: self.random.one_in(8),
         };
-        let serial = self.judge.add(content, None, now_us);
-        self.repeats.push((now_us, serial));
+        let count = if content.may_share() { self.random.between(1..=shared::MEMBERS_COUNT_MAX) } else { 1 };
+        for _ in 0..count {
+            let serial = self.judge.add(content, None, now_us);
+            self.repeats.push((now_us, serial));
+        }
     }
 
     fn begin_attempt(&mut self, serial: Serial, topic: &Topic, now_us: u64) {
@@ -154,7 +162,7 @@ impl Callers {
         let member = if call.content.is_fenced { "gone" } else { "" }.to_owned();
         let commit = Commit { group: judge::group(serial), member, offsets, ..Commit::default() };
 
-        let key = KeyId { high: 0, low: call.key_of.unwrap_or(serial) as u64 };
+        let key = self.judge.key(serial);
         let uses_partitions = !call.content.is_atomic && self.cluster.seems_raised();
         let plan = call.content.plan(topic, partition_count);
         let (attempt, step) = Attempt::begin(Call {
@@ -164,6 +172,7 @@ impl Callers {
             plan: if uses_partitions { Err(overloaded()) } else { Ok(plan) },
             is_atomic: call.content.is_atomic,
             commit: call.content.commits().then_some(commit),
+            members: Vec::new(),
         });
         self.attempts_count += 1;
         let (next, walk) = if uses_partitions {
@@ -172,26 +181,30 @@ impl Callers {
             (Next::Step(step), None)
         };
         let next = Some((now_us, next));
-        self.running.insert(self.attempts_count, Running { serial, attempt, next, writing: None, walk });
+        self.running.insert(
+            self.attempts_count,
+            Running { serial, members: Vec::new(), attempt, next, writing: None, walk },
+        );
     }
 
     /// A broker that dies sends nothing more. One whose client has gone sends the last request.
-    fn end_attempt(&mut self, number: u64) -> Serial {
+    fn end_attempt(&mut self, number: u64) -> Running {
         let mut running = self.running.remove(&number).expect("the attempt runs");
         if let Some(request) = running.attempt.last_request().filter(|_| !self.random.one_in(4)) {
             self.outbox.push(Sent::Last(Box::new(request)));
         }
-        running.serial
+        running
     }
 
     /// Lets clients lose their patience and brokers die.
     fn upset(&mut self, now_us: u64) {
-        for (number, serial) in Vec::from_iter(self.running.iter().map(|(number, it)| (*number, it.serial))) {
+        for number in Vec::from_iter(self.running.keys().copied()) {
+            let repeats = self.running[&number].serials().into_iter().map(|serial| (now_us, serial));
             match self.random.below(100) {
-                0 => self.repeats.push((now_us, serial)),
+                0 => self.repeats.extend(repeats.take(1)),
                 1 => {
                     self.end_attempt(number);
-                    self.repeats.push((now_us, serial));
+                    self.repeats.extend(repeats);
                 }
                 _ => {}
             }
@@ -201,15 +214,22 @@ impl Callers {
     /// Ends the attempts whose key may have expired, and begins those that are due.
     fn begin_due(&mut self, topic: &Topic, now_us: u64) {
         let is_over = |judge: &Judge, serial| now_us >= judge.key_used_at_us(serial) + PATIENCE_US;
-        self.running.retain(|_, running| !is_over(&self.judge, running.serial));
+        self.running.retain(|_, running| !running.serials().into_iter().any(|it| is_over(&self.judge, it)));
 
         let due = Vec::from_iter(self.repeats.extract_if(.., |(at_us, _)| *at_us <= now_us));
+        let mut sharing = Vec::new();
         for (_, serial) in due {
-            let running_count = self.running.values().filter(|running| running.serial == serial).count();
-            if !is_over(&self.judge, serial) && running_count < 2 {
+            let running_count = self.running.values().filter(|it| it.serials().contains(&serial)).count();
+            if is_over(&self.judge, serial) || running_count >= 2 {
+                continue;
+            }
+            if self.judge.content(serial).may_share() && self.cluster.seems_raised() {
+                sharing.push(serial);
+            } else {
                 self.begin_attempt(serial, topic, now_us);
             }
         }
+        self.begin_sharing(sharing, topic, now_us);
     }
 
     fn open_count(&self) -> usize {
@@ -239,15 +259,18 @@ impl Callers {
                 self.running.get_mut(&number).expect("the attempt runs").writing = Some(writing);
             }
             Step::Finish(_) => unreachable!("the caller ends transactions"),
+            Step::Respond(answer) if !self.running[&number].members.is_empty() => {
+                self.respond_to_members(number, &answer, now_us);
+            }
             Step::Respond(answer) => {
                 let content = self.judge.content(self.running[&number].serial);
-                self.respond(number, answer.map(|stored| content.places_in(&stored)), now_us);
+                self.respond(number, answer.map(|stored| content.places_in(&stored.plan)), now_us);
             }
         }
     }
 
     fn respond(&mut self, number: u64, answer: Result<BTreeMap<u32, Place>, Error>, now_us: u64) {
-        let serial = self.end_attempt(number);
+        let serial = self.end_attempt(number).serial;
         self.follow_answer(serial, answer.as_ref().err(), now_us);
         self.judge.answered(serial, answer);
     }
@@ -329,6 +352,10 @@ impl Callers {
 }
 
 impl Running {
+    fn serials(&self) -> Vec<Serial> {
+        std::iter::once(self.serial).chain(self.members.iter().skip(1).map(|member| member.serial)).collect()
+    }
+
     /// Returns the next step when all writes have their outcome.
     fn note_write(&mut self, sent: Sent, outcome: Outcome, outbox: &mut Vec<Sent>) -> Option<Step> {
         let writing = self.writing.as_mut().expect("the attempt writes");
@@ -480,13 +507,15 @@ impl Clients {
         let Writing { writes, waiting, .. } = running.writing.as_ref()?;
         let append = waiting[list].front()?;
 
-        let record = callers.judge.content(running.serial).records_in(&writes.plan)[append.batch];
-        let batch = payload::of_call(
-            Some(append.identity),
-            writes.transaction,
-            &[judge::value(running.serial, record)],
-        );
-        let quorum = topic.partitions[writes.plan.batches[append.batch].partition as usize].quorum;
+        let partition = writes.plan.batches[append.batch].partition;
+        let values = if running.members.is_empty() {
+            let record = callers.judge.content(running.serial).records_in(&writes.plan)[append.batch];
+            vec![judge::value(running.serial, record)]
+        } else {
+            running.members.iter().flat_map(|member| member.values_for(partition, &callers.judge)).collect()
+        };
+        let batch = payload::of_call(Some(append.identity), writes.transaction, &values);
+        let quorum = topic.partitions[partition as usize].quorum;
         Some((
             quorum,
             ClientRequest::Produce(Produce {

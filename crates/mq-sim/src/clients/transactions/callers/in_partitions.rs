@@ -35,7 +35,7 @@ pub(super) struct Cluster {
     grows_at_us: u64,
     /// By the real partition.
     lowest_counts: BTreeMap<u32, u32>,
-    image: Arc<Image>,
+    pub(super) image: Arc<Image>,
     /// The coordinators that have said that they are drained.
     drained: BTreeSet<QuorumId>,
 }

@@ -9,9 +9,8 @@
 
 use crate::committed_batches::CommittedBatches;
 use crate::{payload, sometimes};
-use mq_groups::client::attempt::Stored;
 use mq_model::api::{self, Error, Outcome};
-use mq_model::groups::keys::{Plan, PlannedBatch, Route};
+use mq_model::groups::keys::{KeyId, Plan, PlannedBatch, Route};
 use mq_model::groups::{Reply, TopicPartition};
 use mq_model::image::Topic;
 use mq_types::batch::TransactionPart;
@@ -41,6 +40,10 @@ impl Content {
         self.is_atomic && self.has_offset
     }
 
+    pub(super) fn may_share(self) -> bool {
+        self.is_atomic && !self.has_offset
+    }
+
     /// The records in the order of the batches.
     fn sorted(self, partition_count: u32) -> Vec<u32> {
         let mut records = Vec::from_iter(0..self.records_count);
@@ -66,7 +69,7 @@ impl Content {
     }
 
     /// The place of each record, by a coordinator's answer.
-    pub(super) fn places_in(self, Stored { plan, .. }: &Stored) -> BTreeMap<u32, Place> {
+    pub(super) fn places_in(self, plan: &Plan) -> BTreeMap<u32, Place> {
         let place = |batch: &PlannedBatch| (batch.partition, batch.base_offset.unwrap_or(u64::MAX));
         self.records_in(plan).into_iter().zip(plan.batches.iter().map(place)).collect()
     }
@@ -124,6 +127,10 @@ impl Judge {
 
     pub(super) fn content(&self, serial: Serial) -> Content {
         self.calls[serial].content
+    }
+
+    pub(super) fn key(&self, serial: Serial) -> KeyId {
+        KeyId { high: 0, low: self.calls[serial].key_of.unwrap_or(serial) as u64 }
     }
 
     pub(super) fn is_answered(&self, serial: Serial) -> bool {
