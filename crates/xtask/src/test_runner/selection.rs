@@ -72,7 +72,6 @@ const LONG_TESTS: &[&str] = &[
     "mq-engine/engine/refill::removing_the_awaited",
     "mq-engine/engine/stale_metadata::a_member_that_a_leader",
     "mq-grpc/grpc/concurrent_calls::a_reused_key",
-    "mq-grpc/grpc/concurrent_calls::claims_take_settlements",
     "mq-grpc/grpc/consume::a_broker_without",
     "mq-grpc/grpc/groups::every_broker_serves",
     "mq-grpc/grpc/permissions::every_call_needs_the_same_as_json",
