@@ -12,10 +12,10 @@
 
   <properties>
     <!-- Programs may use any version from 1.68, which Dependencies.java checks. -->
-    <grpc.version>1.76.0</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
     <!-- Code from this version also runs with protobuf-java 4. -->
-    <protoc.version>3.25.8</protoc.version>
-    <maven.compiler.release>17</maven.compiler.release>
+    <protoc.version>3.25.9</protoc.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
@@ -39,13 +39,13 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-api</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
     <!-- Only for mq.client.tracing. -->
     <dependency>
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-api</artifactId>
-      <version>1.62.0</version>
+      <version>1.69.1</version>
       <optional>true</optional>
     </dependency>
   </dependencies>
@@ -82,11 +82,11 @@
       </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
       </plugin>
     </plugins>
   </build>
