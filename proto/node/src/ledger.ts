@@ -24,10 +24,7 @@ export class Ledger {
   #lastUnclaimed: Failure;
   #lastLogged: unknown;
 
-  constructor(readonly warn: (problem: string) => void) {
-    // Before Node.js 24, tasks that have begun before the storage's first use share one context.
-    senders.enterWith(senders.getStore());
-  }
+  constructor(readonly warn: (problem: string) => void) {}
 
   add<T>(): PendingSend<T> {
     const handlerAccount = Owner.current()?.openAccount();

@@ -6461,6 +6461,12 @@ function createLinkedAbortController(...signals) {
   }
   return controller;
 }
+function resolveTimeoutMs(timeoutMs, defaultTimeoutMs) {
+  if (timeoutMs === void 0) {
+    return defaultTimeoutMs;
+  }
+  return timeoutMs <= 0 ? void 0 : timeoutMs;
+}
 function createDeadlineSignal(timeoutMs) {
   const controller = new AbortController();
   const listener = () => {
@@ -6569,6 +6575,13 @@ var StatusSchema = /* @__PURE__ */ messageDesc(file_status, 0);
 
 // node_modules/@connectrpc/connect/dist/esm/protocol-grpc/trailer-status.js
 var grpcStatusOk = "0";
+function decodeGrpcMessage(value) {
+  try {
+    return decodeURIComponent(value);
+  } catch (_a) {
+    return value;
+  }
+}
 function findTrailerError(headerOrTrailer) {
   var _a;
   const statusBytes = headerOrTrailer.get(headerStatusDetailsBin);
@@ -6593,7 +6606,7 @@ function findTrailerError(headerOrTrailer) {
     const code = parseInt(grpcStatus, 10);
     let error;
     if (code in Code) {
-      error = new ConnectError(decodeURIComponent((_a = headerOrTrailer.get(headerGrpcMessage)) !== null && _a !== void 0 ? _a : ""), code, headerOrTrailer);
+      error = new ConnectError(decodeGrpcMessage((_a = headerOrTrailer.get(headerGrpcMessage)) !== null && _a !== void 0 ? _a : ""), code, headerOrTrailer);
     } else {
       error = new ConnectError(`invalid grpc-status: ${grpcStatus}`, Code.Internal, headerOrTrailer);
     }
@@ -6988,15 +7001,6 @@ function D2(n3, t4) {
   return "function" == typeof t4 ? t4(n3) : t4;
 }
 
-// node_modules/@connectrpc/connect-web/dist/esm/assert-fetch-api.js
-function assertFetchApi() {
-  try {
-    new Headers();
-  } catch (_6) {
-    throw new Error("connect-web requires the fetch API. Are you running on an old version of Node.js?");
-  }
-}
-
 // node_modules/@connectrpc/connect/dist/esm/protocol-grpc/validate-trailer.js
 function validateTrailer(trailer, header) {
   const err = findTrailerError(trailer);
@@ -7017,7 +7021,7 @@ function requestHeader(useBinaryFormat, timeoutMs, userProvidedHeaders, setUserA
   const result = new Headers(userProvidedHeaders !== null && userProvidedHeaders !== void 0 ? userProvidedHeaders : {});
   result.set(headerContentType, useBinaryFormat ? contentTypeProto : contentTypeJson);
   result.set(headerXGrpcWeb, "1");
-  const userAgent = (_b = (_a = result.get(headerUserAgent)) !== null && _a !== void 0 ? _a : result.get(headerXUserAgent)) !== null && _b !== void 0 ? _b : "connect-es/2.3.2";
+  const userAgent = (_b = (_a = result.get(headerUserAgent)) !== null && _a !== void 0 ? _a : result.get(headerXUserAgent)) !== null && _b !== void 0 ? _b : "connect-es/2.4.2";
   result.set(headerXUserAgent, userAgent);
   if (setUserAgent) {
     result.set(headerUserAgent, userAgent);
@@ -7061,7 +7065,7 @@ function validateResponse(status, headers) {
       headerError: findTrailerError(headers)
     };
   }
-  throw new ConnectError(decodeURIComponent((_a = headers.get(headerGrpcMessage)) !== null && _a !== void 0 ? _a : `HTTP ${status}`), codeFromHttpStatus(status), headers);
+  throw new ConnectError(decodeGrpcMessage((_a = headers.get(headerGrpcMessage)) !== null && _a !== void 0 ? _a : `HTTP ${status}`), codeFromHttpStatus(status), headers);
 }
 
 // node_modules/@connectrpc/connect-web/dist/esm/grpc-web-transport.js
@@ -7119,7 +7123,7 @@ function createGrpcWebTransport(options) {
   return {
     async unary(method, signal2, timeoutMs, header, message, contextValues) {
       const { serialize, parse: parse2 } = createClientMethodSerializers(method, useBinaryFormat, options.jsonOptions, options.binaryOptions);
-      timeoutMs = timeoutMs === void 0 ? options.defaultTimeoutMs : timeoutMs <= 0 ? void 0 : timeoutMs;
+      timeoutMs = resolveTimeoutMs(timeoutMs, options.defaultTimeoutMs);
       return await runUnaryCall({
         interceptors: options.interceptors,
         signal: signal2,
@@ -7175,6 +7179,8 @@ function createGrpcWebTransport(options) {
           }
           validateTrailer(trailer, response.headers);
           if (message2 === void 0) {
+            if (headerError !== void 0)
+              throw headerError;
             throw new ConnectError("missing message", trailer.has(headerGrpcStatus) ? Code.Unimplemented : Code.Unknown);
           }
           return {
@@ -7193,12 +7199,6 @@ function createGrpcWebTransport(options) {
       function parseResponseBody(body, foundStatus, trailerTarget, header2, signal3) {
         return __asyncGenerator3(this, arguments, function* parseResponseBody_1() {
           const reader = createEnvelopeReadableStream(body).getReader();
-          if (foundStatus) {
-            if (!(yield __await3(reader.read())).done) {
-              throw "extra data for trailers-only";
-            }
-            return yield __await3(void 0);
-          }
           let trailerReceived = false;
           for (; ; ) {
             const result = yield __await3(reader.read());
@@ -7206,7 +7206,11 @@ function createGrpcWebTransport(options) {
               break;
             }
             const { flags, data } = result.value;
-            if ((flags & trailerFlag) === trailerFlag) {
+            const isTrailer = (flags & trailerFlag) === trailerFlag;
+            if (foundStatus && !(isTrailer && trailerParse(data).keys().next().done === true)) {
+              throw "extra data for trailers-only";
+            }
+            if (isTrailer) {
               if (trailerReceived) {
                 throw "extra trailer";
               }
@@ -7221,7 +7225,7 @@ function createGrpcWebTransport(options) {
             }
             yield yield __await3(parse2(data));
           }
-          if (!trailerReceived) {
+          if (!foundStatus && !trailerReceived) {
             throw "missing trailer";
           }
         });
@@ -7236,7 +7240,7 @@ function createGrpcWebTransport(options) {
         }
         return encodeEnvelope(0, serialize(r4.value));
       }
-      timeoutMs = timeoutMs === void 0 ? options.defaultTimeoutMs : timeoutMs <= 0 ? void 0 : timeoutMs;
+      timeoutMs = resolveTimeoutMs(timeoutMs, options.defaultTimeoutMs);
       return runStreamingCall({
         interceptors: options.interceptors,
         signal: signal2,
@@ -7269,6 +7273,13 @@ function createGrpcWebTransport(options) {
       });
     }
   };
+}
+function assertFetchApi() {
+  try {
+    new Headers();
+  } catch (_6) {
+    throw new Error("connect-web requires the fetch API. Are you running on an old version of Node.js?");
+  }
 }
 
 // node_modules/@preact/signals-core/dist/signals-core.module.js
@@ -8080,7 +8091,7 @@ function allSucceeded(items) {
 var USER_AGENT;
 if (typeof navigator === "undefined" || !navigator.userAgent?.startsWith?.("Mozilla/5.0 ")) {
   const NAME = "oauth4webapi";
-  const VERSION = "v3.8.9";
+  const VERSION = "v3.8.11";
   USER_AGENT = `${NAME}/${VERSION}`;
 }
 function looseInstanceOf(input, expected) {
@@ -8106,7 +8117,7 @@ var clockTolerance = /* @__PURE__ */ Symbol();
 var customFetch = /* @__PURE__ */ Symbol();
 var jweDecrypt = /* @__PURE__ */ Symbol();
 var encoder = new TextEncoder();
-var decoder = new TextDecoder();
+var decoder = new TextDecoder("utf-8", { fatal: true });
 function buf(input) {
   if (typeof input === "string") {
     return encoder.encode(input);
@@ -8146,7 +8157,10 @@ if (Uint8Array.fromBase64) {
 } else {
   decodeBase64Url = (input) => {
     try {
-      const binary = atob(input.replace(/-/g, "+").replace(/_/g, "/").replace(/\s/g, ""));
+      if (input.includes("+") || input.includes("/")) {
+        throw new TypeError("Invalid base64url");
+      }
+      const binary = atob(input.replace(/-/g, "+").replace(/_/g, "/"));
       const bytes2 = new Uint8Array(binary.length);
       for (let i4 = 0; i4 < binary.length; i4++) {
         bytes2[i4] = binary.charCodeAt(i4);
@@ -8751,7 +8765,7 @@ var jwtClaimNames = {
 };
 function validatePresence(required, result) {
   for (const claim of required) {
-    if (result.claims[claim] === void 0) {
+    if (!Object.hasOwn(result.claims, claim)) {
       throw OPE(`JWT "${claim}" (${jwtClaimNames[claim]}) claim missing`, INVALID_RESPONSE, {
         claims: result.claims
       });
@@ -8924,7 +8938,7 @@ async function validateJwt(jws, checkAlg, clockSkew2, clockTolerance2, decryptJw
   }
   const now = epochTime() + clockSkew2;
   if (claims.exp !== void 0) {
-    if (typeof claims.exp !== "number") {
+    if (typeof claims.exp !== "number" || !Number.isFinite(claims.exp)) {
       throw OPE('unexpected JWT "exp" (expiration time) claim type', INVALID_RESPONSE, { claims });
     }
     if (claims.exp <= now - clockTolerance2) {
@@ -8932,7 +8946,7 @@ async function validateJwt(jws, checkAlg, clockSkew2, clockTolerance2, decryptJw
     }
   }
   if (claims.iat !== void 0) {
-    if (typeof claims.iat !== "number") {
+    if (typeof claims.iat !== "number" || !Number.isFinite(claims.iat)) {
       throw OPE('unexpected JWT "iat" (issued at) claim type', INVALID_RESPONSE, { claims });
     }
   }
@@ -8942,7 +8956,7 @@ async function validateJwt(jws, checkAlg, clockSkew2, clockTolerance2, decryptJw
     }
   }
   if (claims.nbf !== void 0) {
-    if (typeof claims.nbf !== "number") {
+    if (typeof claims.nbf !== "number" || !Number.isFinite(claims.nbf)) {
       throw OPE('unexpected JWT "nbf" (not before) claim type', INVALID_RESPONSE, { claims });
     }
     if (claims.nbf > now + clockTolerance2) {
