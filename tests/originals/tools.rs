@@ -28,7 +28,8 @@ pub(crate) fn command(line: &str) -> Command {
 fn python(name: &str, requirements: &str, options: &[&str]) -> PathBuf {
     let (mut create, mut install) =
         (command("python3 -m venv --without-pip"), command("python3 -m pip --python"));
-    create.arg(installed(name));
+    // The directory may have a `.python-version`.
+    create.arg(installed(name)).current_dir(source(requirements).with_file_name(""));
     install
         .arg(installed(name))
         .args(["install", "--no-compile"])

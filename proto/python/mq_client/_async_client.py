@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
+from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
@@ -29,8 +29,6 @@ from ._processor import Processor
 from ._producer import AsyncProducer
 from ._settings import FilePath, Settings
 from ._worker import AsyncWorker
-
-T = TypeVar("T")
 
 
 class AsyncClient:
@@ -167,7 +165,7 @@ class AsyncClient:
         for channel in channels:
             await channel.close()
 
-    async def __aenter__(self) -> AsyncClient:  # noqa: PYI034 - Python 3.9 has no Self
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -177,7 +175,7 @@ class AsyncClient:
         with call.hooked.until_outcome():
             return await self._call(call)
 
-    async def _call(self, call: _calls.Call[T]) -> T:
+    async def _call[T](self, call: _calls.Call[T]) -> T:
         attempts = Attempts(self._brokers, call)
         while True:
             broker = self._brokers.current
@@ -193,7 +191,7 @@ class AsyncClient:
                 pause = attempts.pause_after(broker, error)
             await asyncio.sleep(pause)
 
-    async def _attempt(self, call: _calls.Call[T], broker: str, timeout: float) -> T:
+    async def _attempt[T](self, call: _calls.Call[T], broker: str, timeout: float) -> T:
         try:
             with self._brokers.connection_for(call) as connection:
                 method = self._brokers.method(broker, call.method, connection=connection)

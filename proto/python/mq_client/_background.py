@@ -21,14 +21,13 @@ from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from functools import cache, partial
 from queue import Empty, SimpleQueue
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ._brokers import Brokers
 from ._exit_status import fail_if_records_were_dropped
 
-T = TypeVar("T")
 #: Each step runs under the lock, and yields the `time.monotonic()` until which to wait for a change. A wait may end early.
-Steps = Generator[float, None, T]
+type Steps[T] = Generator[float, None, T]
 
 #: How long closing waits for the last commits and acknowledgements to be stored, in seconds.
 CLOSE_WAIT = 5.0
@@ -64,7 +63,7 @@ class Background:
         while self._waiters:
             self._waiters.pop()()
 
-    def run(self, steps: Steps[T]) -> T:
+    def run[T](self, steps: Steps[T]) -> T:
         if self.lock._is_owned():
             raise RuntimeError("a signal handler cannot wait for the call that it has interrupted; use stop(), or set a flag")
         changes: SimpleQueue[None] = SimpleQueue()
@@ -79,7 +78,7 @@ class Background:
         finally:
             self._end(steps, waiter)
 
-    async def run_async(self, steps: Steps[T]) -> T:
+    async def run_async[T](self, steps: Steps[T]) -> T:
         """Nothing is awaited after the last step, so cancellation cannot lose a result."""
         loop = asyncio.get_running_loop()
         changed = asyncio.Event()
@@ -99,14 +98,14 @@ class Background:
         finally:
             self._end(steps, waiter)
 
-    def _step(self, steps: Steps[T], waiter: Callable[[], None]) -> float:
+    def _step[T](self, steps: Steps[T], waiter: Callable[[], None]) -> float:
         self._check_process()
         with self.lock:
             until = next(steps)
             self._waiters.add(waiter)
         return min(max(until - time.monotonic(), 0.0), _WAIT_MAX)
 
-    def _end(self, steps: Steps[T], waiter: Callable[[], None]) -> None:
+    def _end[T](self, steps: Steps[T], waiter: Callable[[], None]) -> None:
         with self.lock, closing(steps):
             self._waiters.discard(waiter)
 

@@ -13,7 +13,7 @@ from typing import Any
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._backoff import PAUSE_MIN, Backoff
-from ._calls import Call, ProduceOnce, T
+from ._calls import Call, ProduceOnce
 from ._errors import TOKEN_FAILED, Error, of_status
 from ._hooks import HandlerHook, SendHook
 from ._messages import POOL, message
@@ -79,7 +79,7 @@ class Brokers:
         brokers._methods = {}
         return brokers
 
-    def call(self, call: Call[T], timeout: float = math.inf) -> T:
+    def call[T](self, call: Call[T], timeout: float = math.inf) -> T:
         """Makes a blocking call, and repeats it for up to `timeout` seconds or the client's timeout."""
         attempts = Attempts(self, call, timeout)
         while True:
@@ -93,7 +93,7 @@ class Brokers:
                 pause = attempts.pause_after(broker, error)
             time.sleep(pause)
 
-    def attempt(self, call: Call[T], broker: str, timeout: float) -> T:
+    def attempt[T](self, call: Call[T], broker: str, timeout: float) -> T:
         metadata = self.metadata() + call.headers
         with self.connection_for(call) as connection:
             method = self.method(broker, call.method, connection=connection)

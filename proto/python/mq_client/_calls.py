@@ -6,13 +6,11 @@ import re
 import uuid
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import log, of_item
 from ._hooks import HookedSend, SendHook
 from ._messages import Batch, Records, Stored, as_records, message, origin, replace_headers, with_origin
-
-T = TypeVar("T")
 
 #: The broker's limit of lock tokens in one request.
 TOKENS_MAX = 10_000
@@ -22,7 +20,7 @@ KEEP_LOCKS = ("mq-keep-locks", "true")
 _KEY_WITH_PARTITION = re.compile(r"mq-partition-([0-9]{1,9})-[0-9a-f]{32}")
 
 
-class Call(Generic[T]):
+class Call[T]:
     def __init__(self, method: str, request: Any, result: Callable[[Any], T], wait: float = 0.0) -> None:
         self.method = method
         #: Encoded at once, so that `process` does it while the call before is under way.
@@ -81,7 +79,9 @@ def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None,
 
 
 def create_queue(group: str, topic: str, configs: Mapping[str, str] | None) -> Call[None]:
-    return Call("QueueService.ConfigureQueue", message("ConfigureQueueRequest")(group=group, topic=topic, set=configs), lambda _: None)
+    return Call(
+        "QueueService.ConfigureQueue", message("ConfigureQueueRequest")(group=group, topic=topic, set=configs), lambda _: None
+    )
 
 
 def offset_at(topic: str, partition: int, when: datetime | None) -> Call[int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
+from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
@@ -58,9 +59,7 @@ class Client:
         settings = Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file)
         self._brokers = Brokers(grpc, settings, timeout, send_hook, handler_hook)
 
-    def create_topic(
-        self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
-    ) -> None:
+    def create_topic(self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0) -> None:
         """Creates a topic, unless it exists with these settings. With 0 partitions or replicas it gets the cluster's default."""
         try:
             self._brokers.call(_calls.create_topic(topic, partitions, configs, replicas))
@@ -112,9 +111,7 @@ class Client:
         """The offset of the first record that was appended at or after a time. Without a time, that of the next record."""
         return self._brokers.call(_calls.offset_at(topic, partition, when))
 
-    def producer(
-        self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20, delivery_timeout: float | None = None
-    ) -> Producer:
+    def producer(self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20, delivery_timeout: float | None = None) -> Producer:
         """A producer that sends in the background. A record waits up to `linger` seconds for others to join its batch.
 
         Each record is retried for `delivery_timeout` seconds: up to 600, and by default the client's `timeout`.
@@ -211,7 +208,7 @@ class Client:
             self._brokers.disconnect()
             begin_closing_all(self._brokers)  # another thread may have started one meanwhile
 
-    def __enter__(self) -> Client:  # noqa: PYI034 - Python 3.9 has no Self
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

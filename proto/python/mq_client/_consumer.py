@@ -14,10 +14,9 @@ from ._messages import Batch, Record
 from ._readers import AsyncReader, Reader, Stoppable, refuse_unstarted
 from ._record_errors import DeadLetter, ErrorAction, Retry, Skip, Stop, add_place, dead_letters, handler_error
 from ._senders import binds_caller, current_handling
-from ._session import Item
 
 
-class _Member(Stoppable[Item]):
+class _Member[Item](Stoppable[Item]):
     """The base of the blocking and the asyncio consumer."""
 
     _session: Member[Item]
@@ -46,7 +45,7 @@ class _Member(Stoppable[Item]):
         return action
 
 
-class Consumer(_Member[Item], Reader[Item]):
+class Consumer[Item](_Member[Item], Reader[Item]):
     """A member of a consumer group, which joins at its first read."""
 
     def __init__(self, session: Member[Item], produce: Callable[[str, list[Record]], object]) -> None:
@@ -104,7 +103,7 @@ class Consumer(_Member[Item], Reader[Item]):
                 return
 
 
-class AsyncConsumer(_Member[Item], AsyncReader[Item]):
+class AsyncConsumer[Item](_Member[Item], AsyncReader[Item]):
     """The same as `Consumer`, for asyncio."""
 
     def __init__(

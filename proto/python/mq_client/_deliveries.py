@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from ._errors import log
 from ._failures import FailedSend
@@ -21,8 +21,8 @@ class Sent(NamedTuple):
 
 
 #: Where the first of some consecutive records is stored, or why they have failed.
-Outcome = Union[Sent, Exception]
-Sender = Union[tuple[Owner, ...], Caller]
+Outcome = Sent | Exception
+Sender = tuple[Owner, ...] | Caller
 #: Resolves futures, and calls a function once their callbacks and waiters have had the chance to receive an error.
 Resolve = Callable[[list[Any], Outcome, Callable[[], None]], None]
 

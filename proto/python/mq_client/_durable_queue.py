@@ -6,7 +6,7 @@ import math
 import time
 from collections.abc import Iterable
 from queue import Empty
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from . import _calls
 from ._client import Client
@@ -17,8 +17,6 @@ from ._jobs import warn_of_failed_acks
 from ._messages import message
 from ._pickling import Pickling
 
-T = TypeVar("T")
-
 #: How long an item stays locked after its process has died, in seconds.
 _LOCK = 15.0
 #: How long one pull waits at most, and how often `join` looks, in seconds.
@@ -26,16 +24,14 @@ _PULL_WAIT = 5.0
 _JOIN_INTERVAL = 0.05
 
 
-class Queue(Generic[T]):
+class Queue[T]:
     """A durable `queue.Queue`, which threads and processes share. Its topic is created if need be.
 
     An item stays until `task_done`. If its process ends before that, it comes again: call `task_done` for every item, also
     for one that tells a worker to stop. Items are pickled, and those of your own `classes` must be named.
     """
 
-    def __init__(
-        self, topic: str, client: Client | None = None, *, group: str = "workers", classes: Iterable[type] = ()
-    ) -> None:
+    def __init__(self, topic: str, client: Client | None = None, *, group: str = "workers", classes: Iterable[type] = ()) -> None:
         if client is not None and not isinstance(client, Client):
             raise TypeError(f"client has the type {type(client).__name__}; expected a Client")
         self._topic = topic
@@ -85,7 +81,9 @@ class Queue(Generic[T]):
                 item = self._pickling.loads(delivery.record.value)
             except Exception as error:  # noqa: BLE001 - bytes that are no pickle raise nearly anything
                 log.warning("offset %d of %s becomes a dead letter: %r", delivery.record.offset, self._topic, error)
-                warn_of_failed_acks(self._held.send(self._client._brokers, Decision("REJECT", reason=repr(error)), [delivery.lock_token]))
+                warn_of_failed_acks(
+                    self._held.send(self._client._brokers, Decision("REJECT", reason=repr(error)), [delivery.lock_token])
+                )
                 continue
             self._held.add(delivery.lock_token, item)
             return cast(T, item)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, Optional
+from typing import Any
 
 from ._errors import log
 from ._messages import Record
 
 #: Gets the error of a send, or None when its record is stored.
-OutcomeCallback = Callable[[Optional[BaseException]], object]
+OutcomeCallback = Callable[[BaseException | None], object]
 #: Gets the topic and a copy of the record, to which it may add headers.
-SendHook = Callable[[str, Record], Optional[OutcomeCallback]]
+SendHook = Callable[[str, Record], OutcomeCallback | None]
 #: Gets the Job, Record or Batch, and returns a context manager in which the handler runs.
 HandlerHook = Callable[[Any], AbstractContextManager[object]]
 

@@ -7,7 +7,7 @@ import random
 import time
 from bisect import bisect_left
 from itertools import accumulate
-from typing import Any, Optional
+from typing import Any
 
 from ._backoff import Backoff
 
@@ -22,7 +22,7 @@ _EPOCH_MAX = 2**15 - 1
 _random = random.Random()
 
 #: The time of the `send`, the encoded record, its key, the chosen partition and the future. A class would be slower.
-Entry = tuple[float, bytes, Optional[bytes], Optional[int], Any]
+Entry = tuple[float, bytes, bytes | None, int | None, Any]
 
 
 def unavailable_partitions(described: Any) -> set[int]:

@@ -22,7 +22,7 @@ from ._errors import Error, of_item
 from ._fetched import Fetched, Partition
 from ._messages import Record, message
 from ._senders import Handling, Owner
-from ._session import RETRY_PAUSE, Item, Session
+from ._session import RETRY_PAUSE, Session
 
 _Request = message("ConsumeRequest")
 
@@ -34,7 +34,7 @@ _TOPIC_CHECK_INTERVAL = 5.0
 _LOST_REASONS = {"UNKNOWN_MEMBER", "FENCED_EPOCH"}
 
 
-class Member(Session[Item]):
+class Member[Item](Session[Item]):
     METHOD = "GroupService.Consume"
     HEADER = ("mq-leave-on-disconnect", "true")
     HANDS_OUT_GAPS = False

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Protocol, Union
+from typing import TYPE_CHECKING, Any, Protocol
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory  # type: ignore[import-untyped,unused-ignore]
 
@@ -101,9 +101,9 @@ else:
     Record.partition = property(attrgetter("origin_partition"))
 
 #: A record, or only its value. A text is stored as UTF-8.
-Sendable = Union[Record, bytes, str]
+Sendable = Record | bytes | str
 #: One record, or several.
-Records = Union[Sendable, Iterable[Sendable]]
+Records = Sendable | Iterable[Sendable]
 
 
 @dataclass(frozen=True)

@@ -220,7 +220,7 @@ class Outbox(Background):
                 lane.end_batch(has_valid_id=False)
             self._complete(lane, len(lane.entries), error)
 
-    def _attempt(self, lane: Lane, call: _calls.Call[_calls.T]) -> _calls.T:
+    def _attempt[T](self, lane: Lane, call: _calls.Call[T]) -> T:
         """Makes one attempt. The lane's next turn makes another, so a partition that is unavailable keeps no thread."""
         if lane.backoff.pause:
             time.sleep(lane.backoff.pause)

@@ -6,8 +6,8 @@ import asyncio
 import copy
 from collections.abc import Coroutine, Iterable, Mapping
 from concurrent.futures import Future
-from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING, Any, Union
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Self
 
 from ._background import Steps
 from ._deliveries import AsyncDelivery, Delivery, Sender, Sent
@@ -19,8 +19,8 @@ from ._senders import Caller, Owner, binds_caller, current_owners, current_sende
 if TYPE_CHECKING:
     from ._messages import Header
 
-_HeaderValue = Union[bytes, str, None]
-Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]], Iterable["Header"]]
+_HeaderValue = bytes | str | None
+Headers = Mapping[str, _HeaderValue] | Iterable[tuple[str, _HeaderValue]] | Iterable["Header"]
 
 #: A task that only sends must let the event loop run now and then, or results would pile up there without a limit.
 _SENDS_PER_TURN = 5_000
@@ -82,7 +82,7 @@ class Producer:
         self._outbox.run(self._outbox.flush(0, (), None))
         self._outbox.raise_at_close(current_owners(), flushing_caller())
 
-    def __enter__(self) -> Producer:  # noqa: PYI034 - Python 3.9 has no Self
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
@@ -102,11 +102,8 @@ class AsyncProducer:
         self._outbox = outbox
         self._send_count = 0
         self._waiting_count = 0
-
-    @cached_property
-    def _line(self) -> asyncio.Lock:
-        """Keeps the sends that wait in their order. Python 3.9 needs the running loop to create a lock."""
-        return asyncio.Lock()
+        #: Keeps the sends that wait in their order.
+        self._line = asyncio.Lock()
 
     @binds_caller
     def send(
@@ -171,7 +168,7 @@ class AsyncProducer:
         await self._wait(0, (), None)
         self._outbox.raise_at_close(current_owners(), flushing_caller())
 
-    async def __aenter__(self) -> AsyncProducer:  # noqa: PYI034 - Python 3.9 has no Self
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:

@@ -9,20 +9,17 @@ from __future__ import annotations
 import inspect
 import time
 from collections.abc import AsyncGenerator, Coroutine, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any, Self
 
 from ._background import Steps
 from ._senders import Handling, begin_handling, current_handling
-from ._session import Item, Session
-
-T = TypeVar("T")
-Self = TypeVar("Self", bound="Stoppable[Any]")
+from ._session import Session
 
 #: How long a task may iterate over buffered items before other tasks get a turn, in seconds.
 _TURN_MAX = 0.005
 
 
-class Stoppable(Generic[Item]):
+class Stoppable[Item]:
     def __init__(self, session: Session[Item]) -> None:
         self._session = session
         self._has_hook = session.owner.handler_hook is not None
@@ -69,7 +66,7 @@ class Stoppable(Generic[Item]):
         """Notes the exception with which the program leaves the `with` block."""
 
 
-class Reader(Stoppable[Item], Generator[Item, None, None]):
+class Reader[Item](Stoppable[Item], Generator[Item]):
     def __next__(self) -> Item:
         session = self._session
         try:
@@ -89,7 +86,7 @@ class Reader(Stoppable[Item], Generator[Item, None, None]):
             raise
         return item
 
-    def _poll(self, steps: Steps[list[T]]) -> list[T]:
+    def _poll[T](self, steps: Steps[list[T]]) -> list[T]:
         handling = self._begin_read()
         items = self._session.run(steps)
         self._session.begin(handling, tuple(items))
@@ -113,7 +110,7 @@ class Reader(Stoppable[Item], Generator[Item, None, None]):
         self.close()
         return super().throw(*exception)  # type: ignore[safe-super,unused-ignore]
 
-    def __enter__(self: Self) -> Self:  # noqa: PYI019 - Python 3.9 has no Self
+    def __enter__(self) -> Self:
         self._closes_itself = False
         return self
 
@@ -124,7 +121,7 @@ class Reader(Stoppable[Item], Generator[Item, None, None]):
         self.close()
 
 
-class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
+class AsyncReader[Item](Stoppable[Item], AsyncGenerator[Item]):
     _turn_ends_at = 0.0
 
     def __anext__(self) -> Coroutine[Any, Any, Item]:
@@ -156,7 +153,7 @@ class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
             raise
         return item
 
-    async def _poll(self, handling: Handling, steps: Steps[list[T]]) -> list[T]:
+    async def _poll[T](self, handling: Handling, steps: Steps[list[T]]) -> list[T]:
         items = await self._session.run_async(steps)
         self._session.begin(handling, tuple(items))
         return items
@@ -182,7 +179,7 @@ class AsyncReader(Stoppable[Item], AsyncGenerator[Item, None]):
         await self.close()
         return await super().athrow(*exception)  # type: ignore[safe-super,unused-ignore]
 
-    async def __aenter__(self: Self) -> Self:  # noqa: PYI019 - Python 3.9 has no Self
+    async def __aenter__(self) -> Self:
         self._closes_itself = False
         return self
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Union
 
 from ._arguments import deadline_after
 from ._errors import Error, describe, reason_text
@@ -41,7 +40,7 @@ class Stop:
     """Ends the consumer with a `HandlerError`, as if there were no error handler."""
 
 
-ErrorAction = Union[Retry, Skip, DeadLetter, Stop]
+ErrorAction = Retry | Skip | DeadLetter | Stop
 
 
 class HandlerError(Error):
@@ -66,9 +65,7 @@ def handler_error(item: Record | Batch, problem: str) -> HandlerError:
 def add_place(error: BaseException, item: Record | Batch) -> None:
     """Names the record in an exception that must keep its type, because the program catches it."""
     if isinstance(error, Exception) and not isinstance(error, HandlerError) and (records := records_of(item)):
-        note = f"while processing offset {records[0].offset} of {item.topic}/{item.partition}"
-        # The same as `add_note`, which Python 3.9 lacks.
-        vars(error).setdefault("__notes__", []).append(note)
+        error.add_note(f"while processing offset {records[0].offset} of {item.topic}/{item.partition}")
 
 
 def dead_letters(item: Record | Batch, group: str, error: Exception) -> list[Record]:

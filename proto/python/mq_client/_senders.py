@@ -10,13 +10,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
-import sys
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ._failures import Failures
 
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
     from ._outbox import Outbox
     from ._session import Session
 
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 #: How many levels of tasks a flush covers. Tasks can start each other without end.
 _STARTERS_MAX = 8
@@ -152,13 +150,9 @@ def flushing_caller() -> Caller | None:
     return _caller.get()
 
 
-def binds_caller(function: Function) -> Function:
+def binds_caller[Function: Callable[..., Any]](function: Function) -> Function:
     """Marks a function that notes its caller's context and then returns a coroutine, so that mocks treat it as `async def`.
 
-    The body of an `async def` would see the context of another task under `gather`, and under `wait_for` before Python 3.12.
+    The body of an `async def` would see the context of another task under `gather`.
     """
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(function)
-    else:
-        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-        return function
+    return inspect.markcoroutinefunction(function)

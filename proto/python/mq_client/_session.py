@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
@@ -20,9 +20,6 @@ from ._brokers import Brokers
 from ._errors import Error, log
 from ._senders import Handling, Owner
 
-T = TypeVar("T")
-Item = TypeVar("Item")
-
 #: The pause before a stream is opened again, which doubles up to the maximum, and before a request is repeated, in seconds.
 RETRY_PAUSE = 0.05
 _RECONNECT_PAUSE_MAX = 1.0
@@ -31,7 +28,7 @@ _RECONNECT_ROUND_MAX = 3.0
 _NO_HOOK = nullcontext()
 
 
-class Session(Background, Generic[Item]):
+class Session[Item](Background):
     """One thread reads the stream, and another handles its events and the timers. The first read starts both."""
 
     METHOD: str
@@ -138,7 +135,7 @@ class Session(Background, Generic[Item]):
                 self.finish()
             return self.take_one()
 
-    def read(self, take: Callable[[], T | None], deadline: float = math.inf, pauses: bool = False) -> Steps[T | None]:
+    def read[T](self, take: Callable[[], T | None], deadline: float = math.inf, pauses: bool = False) -> Steps[T | None]:
         """Waits until `take` returns something. None: the session has stopped, or the deadline has passed.
 
         A task `pauses` first, or a backlog would keep the event loop from running anything else.

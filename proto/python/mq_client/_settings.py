@@ -8,11 +8,11 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Union
+from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-FilePath = Union[str, "os.PathLike[str]"]
+FilePath = str | os.PathLike[str]
 
 _DEFAULT_PORT = 9650
 _NAME = re.compile(r"[\w.-]+|\[[\da-fA-F:.]+\]")

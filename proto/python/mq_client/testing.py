@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Self
 
 __all__ = ["Broker"]
 
@@ -57,7 +58,7 @@ class Broker:
         self._wait_for_exit()
         self._directory.cleanup()
 
-    def __enter__(self) -> Broker:  # noqa: PYI034 - Python 3.9 has no Self
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -136,7 +136,7 @@ pub(crate) const STUBS: Language = Language {
     name: "Stubs",
     shown: ("grpc.md", &["producer.py", "consumer.py"]),
     additions: &[("drivers/stubs.py", "stubs.py")],
-    install: Some(".venv/bin/pip install grpcio-reflection==1.86.0"),
+    install: Some(".venv/bin/pip install grpcio-reflection==1.86.1"),
     driver: ".venv/bin/python -u stubs.py",
     ..PYTHON
 };

@@ -20,7 +20,7 @@ pub(crate) fn check(scene: &mut Scene) {
 pub(crate) fn python_with_oldest_libraries(scene: &mut Scene) {
     let mut install =
         scene.language.command(".venv/bin/pip install --only-binary :all: --upgrade --target oldest");
-    install.args(["grpcio==1.50.0", "protobuf==4.22.0", "six==1.17.0"]).env_remove("PIP_CONSTRAINT");
+    install.args(["grpcio==1.84.0", "protobuf==6.33.0"]).env_remove("PIP_CONSTRAINT");
     run_to_success(install);
     scene.replace_topic("orders", 1); // the README's example expects it to be empty
     test_python(scene, Some("oldest"));

@@ -47,6 +47,8 @@ fn install(client: &str, language: Language, version: &str) -> impl Fn() -> Comm
     let own = |name: &str| source(&format!("cluster/everyday/{name}"));
     let class =
         String::from_iter(client.split('-').flat_map(|word| [word[..1].to_uppercase(), word[1..].into()]));
+    // The old versions of the clients have no wheels for newer Pythons.
+    std::fs::write(workshop.0.join(".python-version"), "3.11\n").expect("it is writable");
     match language {
         Language::Python if client == "grpcio" => {
             workshop.install_python(&[&format!("grpcio=={version} grpcio-tools=={version} 'setuptools<80'")]);
@@ -59,7 +61,7 @@ fn install(client: &str, language: Language, version: &str) -> impl Fn() -> Comm
         Language::Python => workshop.install_python(&[&format!("{client}=={version}")]),
         Language::Go => {
             workshop.run(&format!("cp '{}' .", own("go/burst.go")));
-            std::fs::write(workshop.0.join("go.mod"), "module burst\ngo 1.22\n").expect("it is writable");
+            std::fs::write(workshop.0.join("go.mod"), "module burst\ngo 1.27\n").expect("it is writable");
             workshop.run(&format!("go get github.com/twmb/franz-go/pkg/kgo@v{version}"));
             workshop.run("go build");
         }

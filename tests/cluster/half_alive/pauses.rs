@@ -163,7 +163,8 @@ fn install() {
         let list = source(&format!("clients/{clients}/python/requirements.txt"));
         format!("python3 -m pip --python .venv install --no-deps -r '{list}'")
     });
-    for line in ["python3 -m venv --without-pip .venv", &kafka, &rocketmq] {
+    let version = format!("cp '{}' .", source("clients/kafka/python/.python-version"));
+    for line in [&version, "python3 -m venv --without-pip .venv", &kafka, &rocketmq] {
         let mut command = shell(line);
         command.current_dir(work_dir());
         run_to_success(command);
