@@ -148,7 +148,7 @@ async fn stay_member(channels: Vec<Channel>, group: String, number: usize, seen:
         session_timeout_ms: SESSION_TIMEOUT.as_millis() as i32,
         ..Default::default()
     };
-    for at in number.. {
+    for at in number..usize::MAX {
         let _: Result<Infallible> = async {
             let mut member = Member::join(channels[at % channels.len()].clone(), subscribe.clone()).await?;
             loop {

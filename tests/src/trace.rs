@@ -98,7 +98,7 @@ fn content(write: &Call) -> Vec<u8> {
     if !write.file.ends_with(".journal") {
         return write.data.clone();
     }
-    Vec::from_iter(write.data.chunks_exact(512).map(|sector| &sector[4..508])).concat()
+    Vec::from_iter(write.data.as_chunks::<512>().0.iter().map(|sector| &sector[4..508])).concat()
 }
 
 /// The markers in these bytes.

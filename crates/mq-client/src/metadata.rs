@@ -154,7 +154,7 @@ async fn keep_fresh(
 ) {
     let interval = client.options().metadata_refresh_interval.max(REFRESH_PAUSE_MIN);
     let refreshing = async {
-        for turn in 0.. {
+        for turn in 0..usize::MAX {
             tokio::time::sleep(REFRESH_PAUSE_MIN).await;
             // Without an error, this times out after the interval.
             let _ = tokio::time::timeout(interval - REFRESH_PAUSE_MIN, refresh.notified()).await;

@@ -134,7 +134,7 @@ pub(crate) struct FoundReceipts {
 
 pub(crate) fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<FoundReceipts> {
     let bytes = bad_blocks::read_past(&disk.open(path)?, 0, usize::MAX)?;
-    let mut slots = bytes.chunks_exact(SLOT_BYTES).map(|slot| {
+    let mut slots = bytes.as_chunks::<SLOT_BYTES>().0.iter().map(|slot| {
         let is_valid = crc32fast::hash(&slot[..CHECKSUM_AT]) == read_u32(slot, CHECKSUM_AT);
         is_valid.then(|| [0, 8, 16, 24, 32].map(|at| read_u64(slot, at)))
     });

@@ -25,8 +25,11 @@ pub(crate) fn flip(disk: &MemDisk, random: &mut Random) {
         let name = file.file_name().and_then(|name| name.to_str()).expect("it was listed");
         let salt = name.split('-').nth(1).and_then(|salt| u64::from_str_radix(salt, 16).ok());
         let bytes = disk.bytes(&file).expect("it was listed");
-        let sectors =
-            bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[STAMP_BYTES..][..SECTOR_CONTENT_BYTES]);
+        let sectors = bytes
+            .as_chunks::<SECTOR_BYTES>()
+            .0
+            .iter()
+            .map(|sector| &sector[STAMP_BYTES..][..SECTOR_CONTENT_BYTES]);
         let content = Vec::from_iter(sectors).concat();
 
         let pages = (0..content.len() / PAGE_CONTENT_BYTES).map(|page| page * PAGE_CONTENT_BYTES);

@@ -73,7 +73,7 @@ impl Transactions {
     pub(crate) async fn end_orphans(self: Arc<Self>) {
         let caller = Caller::new(Session::local("transactions"));
         let mut due_in = BTreeMap::<Open, u64>::new();
-        for round in 0.. {
+        for round in 0..u64::MAX {
             tokio::time::sleep(ROUND_INTERVAL).await;
             let open = self.open_here().await.into_iter();
             due_in =

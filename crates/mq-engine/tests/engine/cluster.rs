@@ -433,8 +433,7 @@ fn a_vote_is_sent_only_when_it_is_durable() {
             broker.now.monotonic_ms += 100;
             broker.shards[1].inputs.push(Input::Tick);
         }
-        for at in 0..3 {
-            let broker = &mut cluster.brokers[at];
+        for broker in &mut cluster.brokers[..3] {
             broker.turn();
             let votes = broker.shards[1].writes.iter().any(|(_, write)| write.vote.is_some());
             let speaks = |kind| matches!(kind, MessageKind::Vote | MessageKind::VoteResponse);

@@ -89,8 +89,8 @@ fn a_leader_that_missed_the_second_of_two_moves_gives_no_vote_to_a_replica_that_
 #[test]
 fn an_initial_replica_that_is_removed_before_it_knows_that_it_is_accepted_votes_until_then() {
     let mut cluster = Cluster::of(4);
-    for at in 0..4 {
-        cluster.brokers[at].ask(Request::Controller(new_topic(2)));
+    for broker in &mut cluster.brokers {
+        broker.ask(Request::Controller(new_topic(2)));
     }
     let asks =
         |broker: &Broker| broker.commands().any(|command| matches!(command, Command::AcceptReplica { .. }));

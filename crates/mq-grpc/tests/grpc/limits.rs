@@ -110,8 +110,9 @@ async fn settings(running: &Connected) -> BTreeMap<u16, u32> {
     assert_eq!(head[3], 4, "a frame of settings");
     let mut body = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
     stream.read_exact(&mut body).await.expect("all of it comes");
-    let setting = |s: &[u8]| (u16::from_be_bytes([s[0], s[1]]), u32::from_be_bytes([s[2], s[3], s[4], s[5]]));
-    body.chunks_exact(6).map(setting).collect()
+    let setting =
+        |s: &[u8; 6]| (u16::from_be_bytes([s[0], s[1]]), u32::from_be_bytes([s[2], s[3], s[4], s[5]]));
+    body.as_chunks().0.iter().map(setting).collect()
 }
 
 async fn connect(running: &Connected) -> TcpStream {

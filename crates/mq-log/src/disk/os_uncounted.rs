@@ -21,6 +21,6 @@ impl UncountedSpace {
     /// Whether the caller must force a commit and measure again. If so, the count restarts.
     pub(super) fn take_if_excessive(&self, reported_bytes: u64) -> bool {
         let restart = |bytes: u64| (bytes > reported_bytes / UNCOUNTED_DIVISOR).then_some(0);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, restart).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, restart).is_ok()
     }
 }

@@ -182,7 +182,7 @@ impl SegmentHeader {
         {
             return Err(BadSegmentHeader::Corrupt);
         }
-        let runs = payload[FIXED_BYTES..].chunks_exact(RUN_BYTES).map(|run| TermRun {
+        let runs = payload[FIXED_BYTES..].as_chunks::<RUN_BYTES>().0.iter().map(|run| TermRun {
             term: Term(read_u64(run, 0)),
             first_index: Index(read_u64(run, 8)),
             base_offset: Offset(read_u64(run, 16)),

@@ -106,8 +106,8 @@ pub(crate) fn first_corruption(bytes: &[u8], salt: &[u8; 16]) -> Option<u64> {
     }
     let seed = ChecksumSeed::of_salt(salt);
     let is_written = |point: &[u8]| point[..16] != [0; 16] && point[32..] != [0; 16];
-    let is_corrupt = |point: &[u8]| is_written(point) && Point::decode(point, &seed).is_none();
-    points.chunks_exact(POINT_BYTES).position(is_corrupt).map(|at| point_position(at as u64))
+    let is_corrupt = |point: &[u8; POINT_BYTES]| is_written(point) && Point::decode(point, &seed).is_none();
+    points.as_chunks().0.iter().position(is_corrupt).map(|at| point_position(at as u64))
 }
 
 /// The salt of the segment that an index file belongs to; `None` if the file's header is corrupt.

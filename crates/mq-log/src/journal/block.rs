@@ -196,7 +196,12 @@ impl Ring {
             page: read_u64(covered, 12),
             pages_count: read_u64(covered, 20),
             start_page: read_u64(covered, 28),
-            appends: covered[TABLE_HEADER_BYTES..].chunks_exact(APPEND_BYTES).map(Append::decode).collect(),
+            appends: covered[TABLE_HEADER_BYTES..]
+                .as_chunks::<APPEND_BYTES>()
+                .0
+                .iter()
+                .map(|bytes| Append::decode(bytes))
+                .collect(),
         };
         let frames_bytes = table.appends.iter().map(|append| append.len as usize).sum();
         let used_pages = table.page.checked_sub(table.start_page)?.checked_add(table.pages_count)?;

@@ -68,7 +68,7 @@ impl Replicas {
         let (permits, batch) = match self.permits(quorum, size_bytes, WhenFull::Refuse).await {
             Err(_) if when_full == WhenFull::Wait => {
                 // Only the client's bytes are counted while they wait. A batch that has grown is built again later.
-                let kept = Some(batch).filter(|_| size_bytes <= sent.len_bytes());
+                let kept = (size_bytes <= sent.len_bytes()).then_some(batch);
                 let permits = timeout_at(deadline, self.permits(quorum, size_bytes, when_full)).await;
                 let problem = "timed out waiting for buffer space for this batch".to_owned();
                 let permits =

@@ -32,7 +32,7 @@ pub(crate) async fn connect(session: &Session, args: &Mirror, selection: Selecti
 
 fn tls(args: &Mirror) -> anyhow::Result<Option<Connector>> {
     let dir = args.from_cert_dir.as_deref();
-    let ca = args.from_ca.clone().or_else(|| Some(dir?.join(CA_FILE)).filter(|_| !args.from_tls));
+    let ca = args.from_ca.clone().or_else(|| (!args.from_tls).then_some(dir?.join(CA_FILE)));
     Ok((args.from_tls || ca.is_some()).then(|| Connector::new(ca.as_deref(), dir)).transpose()?)
 }
 

@@ -176,8 +176,7 @@ impl Archive {
                 base_offset: Offset(object.base_offset),
                 end_offset: Offset(object.end_offset),
                 size_bytes: object.size_bytes,
-                first_appended_at_ms: Some(object.reached_ms)
-                    .filter(|_| !planted!("objects_hide_a_wrong_clock")),
+                first_appended_at_ms: (!planted!("objects_hide_a_wrong_clock")).then_some(object.reached_ms),
                 // The time of an object that reaches into the log would make the times there look set back.
                 last_appended_at_ms: (object.end_offset <= boundary.0)
                     .then_some(object.latest_appended_at_ms),
@@ -194,7 +193,7 @@ impl Archive {
         }
         // What the evicted entries have shown of the time counts for the segments too.
         let (first_appended_at_ms, end_offset) = (
-            Some(segments.start().prev_appended_at_ms).filter(|_| !planted!("objects_hide_a_wrong_clock")),
+            (!planted!("objects_hide_a_wrong_clock")).then_some(segments.start().prev_appended_at_ms),
             boundary,
         );
         all.push(SegmentInfo {

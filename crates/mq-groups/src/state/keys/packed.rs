@@ -124,7 +124,7 @@ impl PackedTable {
     /// Adds the keys of a snapshot, and reports the memory of each with its user. Entries without a shape are left out.
     pub(super) fn load(&mut self, saved: &PackedKeys, mut charge: impl FnMut(&str, usize)) {
         let mut numbers = vec![None; saved.shapes.len()];
-        let mut entries = saved.entries.chunks_exact(ENTRY_BYTES);
+        let mut entries = saved.entries.as_chunks::<ENTRY_BYTES>().0.iter().map(<[u8; _]>::as_slice);
         for run in &saved.runs {
             for mut bytes in entries.by_ref().take(usize::try_from(run.count).unwrap_or(usize::MAX)) {
                 let [key_high, key_low, digest, offset_and_shape] = [(); 4].map(|()| bytes.get_u64_le());

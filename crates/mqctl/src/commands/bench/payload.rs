@@ -137,7 +137,7 @@ fn word(bytes: &[u8], at: usize) -> u64 {
 
 fn check(head: &[u8], size_bytes: usize) -> u64 {
     assert_eq!(head.len(), CHECKED_BYTES, "the head without its check");
-    let words = head.chunks_exact(8).map(|bytes| word(bytes, 0));
+    let words = head.as_chunks::<8>().0.iter().map(|bytes| word(bytes, 0));
     // No term depends on another, so the processor computes them side by side.
     words.enumerate().fold(size_bytes as u64, |sum, (at, word)| sum.wrapping_add(splitmix(word, at)))
 }
