@@ -199,17 +199,9 @@ def close_all(owner: Brokers | None = None) -> None:
 
 @cache
 def _close_at_end_of_child(_pid: int) -> None:
-    """A child of `multiprocessing` ends without `atexit`: it runs its finalizers, waits for its threads, and exits."""
-
-    def close_after_other_threads() -> None:
-        this = threading.current_thread()
-        while others := [it for it in threading.enumerate() if it is not this and not it.daemon and it.is_alive()]:
-            others[0].join()
-        close_all()
-
-    util = sys.modules.get("multiprocessing.util")
-    if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
-        util.Finalize(None, threading.Thread(target=close_after_other_threads, daemon=False).start, exitpriority=0)
+    """A forked child of `multiprocessing` drops the `atexit` functions of its parent."""
+    if "multiprocessing" in sys.modules and sys.modules["multiprocessing"].parent_process() is not None:
+        atexit.register(close_all)
 
 
 def _disown_all() -> None:
