@@ -2,6 +2,9 @@ import io.grpc.Context;
 import io.opentelemetry.api.OpenTelemetry;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.sdk.OpenTelemetrySdk;
+import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
+import io.opentelemetry.sdk.trace.export.SpanExporter;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -49,7 +52,10 @@ class Remote implements AutoCloseable {
     if (System.getenv("TRACE") == null) {
       client = MqClient.builder().build();
     } else {
-      openTelemetry = OpenTelemetrySdk.builder().build();
+      // Without a processor, the SDK makes no spans.
+      var discard = SimpleSpanProcessor.create(SpanExporter.composite());
+      var tracers = SdkTracerProvider.builder().addSpanProcessor(discard).build();
+      openTelemetry = OpenTelemetrySdk.builder().setTracerProvider(tracers).build();
       var tracing = new Tracing(openTelemetry);
       client = MqClient.builder().sendHook(tracing).handlerHook(tracing).build();
     }

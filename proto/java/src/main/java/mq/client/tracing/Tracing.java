@@ -27,6 +27,7 @@ public final class Tracing implements SendHook, HandlerHook {
   private static final TextMapGetter<Message> HEADERS =
       new TextMapGetter<>() {
         @Override
+        @SuppressWarnings("deprecation") // the propagators of Jaeger and OpenTracing call it
         public Iterable<String> keys(Message message) {
           return message.headers().stream().map(Message.Header::key).toList();
         }
