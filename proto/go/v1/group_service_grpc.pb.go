@@ -67,14 +67,12 @@ type GroupServiceClient interface {
 	// A connection counts as broken within 50 s if the client's host is unreachable, and within 120 s if its process is blocked.
 	//
 	// Changes of leaders and coordinators do not end the stream. These do:
-	//
-	//	NO_LEADER           The broker stops, or cannot reach the coordinator. Subscribe again, on another broker.
-	//	UNKNOWN_MEMBER      The member has timed out or was removed, and has lost its partitions. Subscribe again.
-	//	                    If the error's metadata has `setting`, the client was too slow to release a partition.
-	//	FENCED_EPOCH        Another stream has taken the member's place. Do not subscribe again, unless you have
-	//	                    abandoned a stream with this member_id: without stream_number, that one may join late.
-	//	RESPONSES_NOT_READ  The client sends commits, but does not receive their results.
-	//
+	//   NO_LEADER           The broker stops, or cannot reach the coordinator. Subscribe again, on another broker.
+	//   UNKNOWN_MEMBER      The member has timed out or was removed, and has lost its partitions. Subscribe again.
+	//                       If the error's metadata has `setting`, the client was too slow to release a partition.
+	//   FENCED_EPOCH        Another stream has taken the member's place. Do not subscribe again, unless you have
+	//                       abandoned a stream with this member_id: without stream_number, that one may join late.
+	//   RESPONSES_NOT_READ  The client sends commits, but does not receive their results.
 	// For: libraries.
 	// Needs: read group, read topic.
 	Consume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConsumeRequest, ConsumeResponse], error)
@@ -279,14 +277,12 @@ type GroupServiceServer interface {
 	// A connection counts as broken within 50 s if the client's host is unreachable, and within 120 s if its process is blocked.
 	//
 	// Changes of leaders and coordinators do not end the stream. These do:
-	//
-	//	NO_LEADER           The broker stops, or cannot reach the coordinator. Subscribe again, on another broker.
-	//	UNKNOWN_MEMBER      The member has timed out or was removed, and has lost its partitions. Subscribe again.
-	//	                    If the error's metadata has `setting`, the client was too slow to release a partition.
-	//	FENCED_EPOCH        Another stream has taken the member's place. Do not subscribe again, unless you have
-	//	                    abandoned a stream with this member_id: without stream_number, that one may join late.
-	//	RESPONSES_NOT_READ  The client sends commits, but does not receive their results.
-	//
+	//   NO_LEADER           The broker stops, or cannot reach the coordinator. Subscribe again, on another broker.
+	//   UNKNOWN_MEMBER      The member has timed out or was removed, and has lost its partitions. Subscribe again.
+	//                       If the error's metadata has `setting`, the client was too slow to release a partition.
+	//   FENCED_EPOCH        Another stream has taken the member's place. Do not subscribe again, unless you have
+	//                       abandoned a stream with this member_id: without stream_number, that one may join late.
+	//   RESPONSES_NOT_READ  The client sends commits, but does not receive their results.
 	// For: libraries.
 	// Needs: read group, read topic.
 	Consume(grpc.BidiStreamingServer[ConsumeRequest, ConsumeResponse]) error
