@@ -24,20 +24,21 @@ const NOT_COMPARED: [&str; 5] = [
 ];
 
 /// Fields of versions that only one side has, with the keys of their APIs.
-const OF_OTHER_VERSIONS: [(i16, &str); 13] = [
+const OF_OTHER_VERSIONS: [(i16, &str); 14] = [
+    (18, "cluster_id"),
+    (18, "node_id"),
     (24, "transactions"),
     (24, "error_code"),
     (24, "results_by_transaction"),
+    (27, "transaction_version"),
+    (28, "topic_id"),
+    (35, "is_cordoned"),
+    (42, "error_message"),
     (55, "error_message"),
     (55, "nodes"),
     (55, "replica_directory_id"),
     (66, "transactional_id_pattern"),
     (78, "partition_max_bytes"),
-    (78, "share_acquire_mode"),
-    (78, "is_renew_ack"),
-    (79, "is_renew_ack"),
-    (79, "acquisition_lock_timeout_ms"),
-    (90, "lag"),
 ];
 
 #[test]
@@ -178,6 +179,8 @@ fn fields(message: &dyn Debug) -> Vec<(String, Vec<String>)> {
             "" | "\"\"" | "b\"\"" => {}
             _ if word.starts_with(char::is_uppercase) => {}
             "_type:" => fields.push(("kind".to_owned(), Vec::new())),
+            // Only the oracle's TxnOffsetCommit has the new name, so both names count as one.
+            "generation_id_or_member_epoch:" => fields.push(("generation_id".to_owned(), Vec::new())),
             "_match:" => fields.push(("match".to_owned(), Vec::new())),
             _ => match word.strip_suffix(':') {
                 Some(name) => fields.push((name.to_owned(), Vec::new())),
