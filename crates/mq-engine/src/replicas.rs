@@ -170,7 +170,7 @@ impl Engine {
             name: topic.name.clone(),
             in_trash: topic.deleted_at_ms.is_some(),
             config,
-            partition_count: topic.partitions.len(),
+            id: topic.id,
             queues: topic.queues.iter().map(queue).collect(),
             revision: self.image.revision,
             is_closed: topic.is_closed(),

@@ -8,14 +8,14 @@ use std::sync::Arc;
 /// The name, state and configuration of a partition's topic.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicState {
+    /// The topic's id.
+    pub(crate) id: mq_types::TopicId,
     /// The topic's name.
     pub(crate) name: String,
     /// Whether the topic is in the trash. Its partitions then refuse records, and keep those that they have.
     pub(crate) in_trash: bool,
     /// The topic's configuration.
     pub(crate) config: TopicConfig,
-    /// The number of the topic's partitions.
-    pub(crate) partition_count: usize,
     /// The topic's queues.
     pub(crate) queues: Arc<[QueueOfTopic]>,
     /// The revision of the image that all this is from.
@@ -47,10 +47,10 @@ impl TopicState {
     fn is_equivalent(&self, other: &TopicState) -> bool {
         // All fields are named, so that the compiler reports a new one that is missing here.
         let TopicState {
+            id,
             name,
             in_trash,
             config,
-            partition_count,
             queues,
             revision: _,
             segment_bytes,
@@ -63,10 +63,10 @@ impl TopicState {
         } = other;
         self.queues.is_empty()
             && queues.is_empty()
+            && self.id == *id
             && self.name == *name
             && self.in_trash == *in_trash
             && self.config == *config
-            && self.partition_count == *partition_count
             && self.segment_bytes == *segment_bytes
             && self.is_closed == *is_closed
             && self.is_maintained == *is_maintained

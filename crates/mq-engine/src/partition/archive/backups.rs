@@ -182,7 +182,8 @@ impl Archive {
         }
         let mut hold = self.hold.take().expect("it was found just now");
         hold.saved.expired_below = self.list.expired_below.min(end).0;
-        let share_count = log.topic.map_or(0, |topic| TOPIC_KEYS_MAX_COUNT / topic.partition_count);
+        let topic = log.topic.and_then(|topic| turn.image.topics.get(&topic.id));
+        let share_count = topic.map_or(0, |topic| TOPIC_KEYS_MAX_COUNT / topic.partitions.len());
         hold.saved.keys = log.keys.for_backup(end.0, share_count.max(PARTITION_KEYS_FLOOR_COUNT)).into();
         Ok(self.with_list(log, hold.saved))
     }
