@@ -230,10 +230,9 @@ impl Keys {
             return Err(Error::KeyKnown);
         }
 
-        if (1..leader.fence(&self.table)).contains(&call_keys.partition_count)
-            && !planted!("key_fence_ignored")
-        {
-            return Err(Error::PartitionsAdded);
+        let fence = leader.fence(&self.table);
+        if (1..fence).contains(&call_keys.partition_count) && !planted!("key_fence_ignored") {
+            return Err(Error::PartitionsAdded { fence });
         }
         Ok(())
     }

@@ -144,7 +144,7 @@ fn a_fence_outlasts_a_restart_and_is_drained_when_the_earlier_keys_have_expired(
     assert_eq!(lowest_count(&mut cluster), 0);
 
     restart(&mut cluster, |_| {});
-    assert_eq!(call(&mut cluster, keyed(QUORUM, [2], 3)).unwrap_err(), Error::PartitionsAdded);
+    assert_eq!(call(&mut cluster, keyed(QUORUM, [2], 3)).unwrap_err(), Error::PartitionsAdded { fence: 4 });
     cluster.pass(WINDOW_MS / 2);
     for (number, partition_count) in [(2, 4), (3, 0)] {
         call(&mut cluster, keyed(QUORUM, [number], partition_count)).unwrap();

@@ -52,7 +52,7 @@ fn every_error() -> Vec<Error> {
         Error::PartlyStored { stored_count: 1, batch_count: 2, cause: Box::new(Error::DiskFull) },
         Error::AttemptForgotten,
         Error::KeyKnown,
-        Error::PartitionsAdded,
+        Error::PartitionsAdded { fence: 2 },
         Error::UnknownGroup { group: "g".to_owned() },
         Error::RebalanceTimeout { member: "m".to_owned(), timeout_ms: 1 },
         Error::UnknownMember { group: "g".to_owned(), member: "m".to_owned() },
@@ -112,7 +112,7 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::PartlyStored { .. }
             | Error::AttemptForgotten
             | Error::KeyKnown
-            | Error::PartitionsAdded
+            | Error::PartitionsAdded { .. }
             | Error::UnknownGroup { .. }
             | Error::UnknownMember { .. }
             | Error::RebalanceTimeout { .. }

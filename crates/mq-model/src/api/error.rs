@@ -315,7 +315,10 @@ pub enum Error {
     KeyKnown,
     /// A keyed batch was routed by outdated metadata. The caller's broker then routes it again.
     #[error("the topic has got more partitions since this batch was routed")]
-    PartitionsAdded,
+    PartitionsAdded {
+        /// The lowest number of partitions that the partition accepts. It is reported as the current epoch.
+        fence: u32,
+    },
     /// The consumer group does not exist.
     #[error("there is no group {group:?}")]
     UnknownGroup {

@@ -58,7 +58,7 @@ impl Error {
             Error::PartlyAppended { .. } | Error::PartlyStored { .. } => ErrorReason::PartlyAppended,
             Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
             Error::UnknownMember { .. } | Error::RebalanceTimeout { .. } => ErrorReason::UnknownMember,
-            Error::FencedMember { .. } | Error::PartitionsAdded => ErrorReason::FencedEpoch,
+            Error::FencedMember { .. } | Error::PartitionsAdded { .. } => ErrorReason::FencedEpoch,
             Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
             Error::GroupKindMismatch { .. } => ErrorReason::GroupKindMismatch,
             Error::RebalanceInProgress { .. } => ErrorReason::RebalanceInProgress,
@@ -154,6 +154,7 @@ impl Error {
                 vec![("expected_sequence", expected_sequence.to_string())]
             }
             Error::FencedProducer { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
+            Error::PartitionsAdded { fence } => vec![("current_epoch", fence.to_string())],
             Error::UnexpectedNextOffset { next_offset, .. } => vec![("next_offset", next_offset.to_string())],
             Error::OffsetOutOfRange { log_start, high_watermark, .. }
             | Error::LogCut { log_start, high_watermark, .. } => vec![

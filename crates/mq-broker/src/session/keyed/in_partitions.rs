@@ -322,7 +322,8 @@ impl Together {
         if self.to.partition_count() > partition_count {
             return Ok(());
         }
-        Err(Error::Overloaded { problem: Error::PartitionsAdded.to_string(), retry_after_ms: RETRY_SOON_MS })
+        let problem = "the topic has got more partitions, and this broker is about to learn that".to_owned();
+        Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS })
     }
 }
 
