@@ -155,8 +155,8 @@ fn the_error_for_an_unknown_config_lists_all_configs() {
     assert_eq!(
         message,
         "there is no topic config \"retention.sm\"; there are amqp.start, cleanup.policy, compression.type, \
-         delete.retention.ms, durability, local.retention.bytes, local.retention.ms, max.compaction.lag.ms, max.message.bytes, \
-         message.timestamp.after.max.ms, \
+         delete.retention.ms, durability, idempotency.window.ms, local.retention.bytes, local.retention.ms, \
+         max.compaction.lag.ms, max.message.bytes, message.timestamp.after.max.ms, \
          message.timestamp.before.max.ms, message.timestamp.type, min.cleanable.dirty.ratio, \
          min.compaction.lag.ms, remote.log.copy.disable, remote.storage.enable, \
          retention.bytes, retention.ms, segment.bytes, segment.ms"
@@ -194,7 +194,7 @@ fn an_error_shortens_a_long_value() {
     let long = "9".repeat(100_000);
     for error in [parse("retention.ms", &long), parse("durability", &long), parse(&long, "1")] {
         let length = error.unwrap_err().to_string().len();
-        assert!(length < 520, "{length} bytes");
+        assert!(length < 543, "{length} bytes"); // the list of all configs takes most of it
     }
     let zeros = format!("{}1", "0".repeat(100));
     assert!(parse("segment.ms", &zeros).is_err(), "a value is at most 64 bytes long");
@@ -215,7 +215,7 @@ fn the_description_shows_the_value_in_force_and_its_source() {
     );
     let keys: Vec<&str> = described.iter().map(|described| described.key).collect();
     assert!(keys.is_sorted(), "{keys:?}");
-    assert_eq!(keys.len(), 20);
+    assert_eq!(keys.len(), 21);
     for config in &described {
         let own = config.key == "retention.ms";
         assert_eq!(config.source_is_topic, own, "{}", config.key);

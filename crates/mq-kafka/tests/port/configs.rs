@@ -82,7 +82,7 @@ async fn a_topic_is_created_with_all_configs_that_another_shows() {
     let running = start().await;
     let mut client = running.connect().await;
     let shown = describe(&mut client, ORDERS).await;
-    assert_eq!(shown.len(), 35, "Kafka's 33, amqp.start and durability");
+    assert_eq!(shown.len(), 36, "Kafka's 33, amqp.start, durability and idempotency.window.ms");
     let configs =
         shown.iter().map(|it| CreatableTopicConfig { name: it.name.clone(), value: it.value.clone() });
     let topic = CreatableTopic {
