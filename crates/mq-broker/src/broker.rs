@@ -13,6 +13,7 @@ use crate::figures::history::History;
 use crate::figures::metrics::Measured;
 use crate::figures::totals;
 use crate::keyed::drained::Drained;
+use crate::keyed::lanes::SharedCalls;
 use crate::queueing::Queues;
 use crate::responses::SlowClients;
 use crate::shutdown::EndOnDrop;
@@ -57,7 +58,7 @@ pub(crate) struct Parts {
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) drained: Drained,
-    pub(crate) shared_calls: Arc<mq_node::lanes::Lanes<crate::session::SharedCalls>>,
+    pub(crate) shared_calls: Arc<mq_node::lanes::Lanes<SharedCalls>>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) surveyor: Arc<Surveyor>,

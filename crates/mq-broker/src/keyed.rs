@@ -3,6 +3,7 @@
 
 pub(crate) mod drained;
 pub(crate) mod fingerprint;
+pub(crate) mod lanes;
 pub(crate) mod layout;
 
 pub use mq_model::keys::placing::Placed as KeyedAnswer;

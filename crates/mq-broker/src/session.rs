@@ -55,7 +55,6 @@ pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;
 pub use halves::{HalfCalls, HalfHandle, Held, ShortHandle};
 pub use kafka_acls::KafkaAcls;
-pub(crate) use keyed::SharedCalls;
 pub use keyed::{KeyedCalls, KeyedOutcomes};
 pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
 pub use permissions::Permissions;

@@ -92,7 +92,7 @@ async fn start(
             guessed_aborts: Default::default(),
         }),
         drained: Default::default(),
-        shared_calls: mq_node::lanes::Lanes::new(crate::session::SharedCalls),
+        shared_calls: mq_node::lanes::Lanes::new(crate::keyed::lanes::SharedCalls),
         queues: Arc::new(Queues::new(
             node(),
             Arc::clone(&coordinators),

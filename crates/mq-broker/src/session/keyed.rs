@@ -4,8 +4,6 @@ mod coordinated;
 mod in_partitions;
 mod shared;
 
-pub(crate) use shared::SharedCalls;
-
 use super::BrokerSession;
 use crate::api::{Error, invalid};
 use crate::keyed::{KeyedAnswer, KeyedProduce, fingerprint};
