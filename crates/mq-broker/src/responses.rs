@@ -109,6 +109,11 @@ impl ResponseShare {
         if bytes_max <= SMALL_RESPONSE_BYTES || self.has_spare(0) { bytes_max } else { SMALL_RESPONSE_BYTES }
     }
 
+    /// Whether a response of this size leaves half of the budget, and half of the connection's share, free.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        bytes <= self.size_bytes / 2 && self.has_spare(bytes)
+    }
+
     /// Whether a large response may take this many bytes, although its client may not read it for a long time. Such responses
     /// never use up the budget, so no busy client is closed for another one.
     pub fn may_send_ahead(&self, bytes: usize, waited: Duration) -> bool {

@@ -51,6 +51,8 @@ pub(crate) struct Client {
 #[derive(Default)]
 pub(crate) struct ClientState {
     pub(crate) fetch_session: Option<FetchSession>,
+    /// When the last fetch was answered, if more records were there than fit.
+    pub(crate) full_fetch_at: Option<tokio::time::Instant>,
     pub(crate) share_session: Option<ShareSession>,
     /// A hash of the assignment that the member of a share group was last told.
     pub(crate) share_assignment: Option<u64>,

@@ -32,6 +32,12 @@ pub(super) const LEADERS_WAIT: Duration = Duration::from_millis(250);
 /// How long a response with only errors or redirections is held back. Some clients ask again at once, for as long as those last.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
+/// A consumer that is catching up gets responses of so many times the usual size. Kafka's clients have one fetch in flight, so
+/// with the usual size they fall behind a busy producer, until their records must be read from the disk.
+const CATCH_UP_FACTOR: usize = 5;
+/// A client must have received its last response within this time to get a larger one, which a slow link would not deliver.
+const CATCH_UP_RECEIPT_MAX: Duration = Duration::from_millis(500);
+
 /// The records of one response, while they are collected.
 struct Fetch<'call> {
     call: &'call Call,
@@ -83,6 +89,7 @@ pub(super) async fn fetch(call: &Call, mut request: Request) -> Response {
     if pause.is_zero() {
         fetch.collect(bytes_min, deadline, session.is_followed()).await;
     }
+    call.client.state().full_fetch_at = fetch.is_full.then(Instant::now);
     if fetch.bytes > 0 {
         fetch.memory.shrink(fetch.bytes);
         call.budget.hand_over(fetch.memory);
@@ -93,6 +100,14 @@ pub(super) async fn fetch(call: &Call, mut request: Request) -> Response {
     }
     let session_id = session_id.unwrap_or(0);
     Response { responses, session_id, throttle_time_ms: throttle_time_ms(pause), ..Default::default() }
+}
+
+fn response_bytes_max(call: &Call) -> usize {
+    let usual_bytes = call.limits().response_bytes_max;
+    let large_bytes = usual_bytes * CATCH_UP_FACTOR;
+    let is_catching_up =
+        call.client.state().full_fetch_at.is_some_and(|at| at.elapsed() <= CATCH_UP_RECEIPT_MAX);
+    if is_catching_up && call.budget.has_room_for(large_bytes) { large_bytes } else { usual_bytes }
 }
 
 /// When a fetch ends that asks to wait for so long.
@@ -136,7 +151,7 @@ impl<'call> Fetch<'call> {
             broker,
             reads,
             bytes: 0,
-            bytes_max: call.budget.fit(bytes_max.min(call.limits().response_bytes_max)),
+            bytes_max: call.budget.fit(bytes_max.min(response_bytes_max(call))),
             is_full: false,
         }
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use mq_kafka_wire::fetch::ForgottenTopic;
 use mq_kafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use mq_kafka_wire::{ErrorCode, Uuid, delete_records, fetch, init_producer_id, list_offsets, produce};
+use mq_testkit::{eventually, require};
 use mq_types::Compression;
 use mq_types::batch::{Batch, BatchBuilder, NewRecord, ProducerIdentity};
 
@@ -173,6 +174,31 @@ async fn only_the_first_batch_of_a_response_may_exceed_its_limits_and_errors_do_
     let codes = Vec::from_iter(client.fetch(&request).await.iter().map(|data| data.error_code));
     let out_of_range = ErrorCode::OFFSET_OUT_OF_RANGE;
     assert_eq!(codes, [out_of_range, out_of_range, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
+}
+
+#[tokio::test]
+async fn a_consumer_that_is_catching_up_gets_larger_responses_if_its_share_of_memory_allows() {
+    let mut running = start().await;
+    let mut client = running.connect().await;
+    for partition in [0, 1].repeat(4) {
+        client.produce(partition, &batch(&vec![0; 1_000_000])).await;
+    }
+    let mut request = fetch::Request { max_bytes: 7 << 20, ..fetch_request(&[(0, 0), (1, 0)]) };
+    for partition in &mut request.topics[0].partitions {
+        partition.partition_max_bytes = i32::MAX;
+    }
+    let count =
+        async |client: &mut Client| client.fetch(&request).await.iter().flat_map(base_offsets).count();
+    assert_eq!([count(&mut client).await, count(&mut client).await], [3, 3]);
+
+    let roomy = running.serve(Box::<mq_kafka::Kafka>::default(), mq_port::Limits::default()).await;
+    let mut client = Client::connect(roomy).await;
+    assert_eq!(count(&mut client).await, 3);
+    eventually(async || {
+        let count = count(&mut client).await;
+        require(count == 7, format!("the response has {count} batches"))
+    })
+    .await;
 }
 
 #[tokio::test]

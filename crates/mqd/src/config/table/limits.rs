@@ -12,7 +12,8 @@ section! {
     /// Kafka produce request, which carries batches for many partitions, may be seven times as large.
     request_bytes_max: Size(64 * KIB..=GIB) = PORT.request_bytes_max as u64;
     /// The maximum size of a fetch response, unless a single record or batch is larger. Many gRPC clients
-    /// reject responses over 4 MiB.
+    /// reject responses over 4 MiB. A Kafka consumer that is catching up over a fast link gets up to five times
+    /// as much, if it allows that and memory is free.
     response_bytes_max: Size(64 * KIB..=GIB) = PORT.response_bytes_max as u64;
     /// The maximum time that a produce request may wait for its response.
     produce_timeout_max: Duration(seconds(1)..=seconds(600)) = millis(PORT.produce_timeout_ms_max);
