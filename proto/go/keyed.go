@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"unicode/utf8"
 
 	mqv1 "mq/v1"
 )
@@ -52,23 +51,21 @@ func (c *Client) SendOnce(ctx context.Context, idempotencyKey, topic string, rec
 }
 
 func (c *Client) produceOnce(ctx context.Context, idempotencyKey string, write Write) (_ Position, isRepeat bool, _ *Error) {
-	// Text that protobuf cannot encode would fail the other items of the request too.
-	if !utf8.ValidString(idempotencyKey) {
-		return Position{}, false, invalid("the idempotency key %q is not UTF-8", idempotencyKey)
-	}
 	message, err := newOutgoing(write.Topic, write.Record, write.Options)
 	if err != nil {
 		return Position{}, false, err
 	}
 
-	call := c.producer.newKeyedCall(idempotencyKey, write.Topic, message)
+	call := c.producer.newKeyedCall(idempotencyKey)
+	call.setRecord(write.Topic, message)
 	if err := call.run(ctx); err != nil {
 		return Position{}, false, err
 	}
 	return Position{write.Topic, int(call.response.Partitions[0]), call.response.Offsets[0]}, call.response.IsRepeat, nil
 }
 
-// SendAtomic stores records in several topics and commits a group's offsets, all or nothing.
+// SendAtomic stores records in several topics and commits a group's offsets, all or nothing. Calls without offsets share
+// requests and the buffer, as those of [Client.SendOnce] do.
 func (c *Client) SendAtomic(ctx context.Context, call Atomic) (Stored, error) {
 	var commit *mqv1.GroupOffsets
 	if call.Group != "" || len(call.NextOffsets) > 0 {
@@ -91,28 +88,34 @@ func (c *Client) sendAtomic(ctx context.Context, key string, writes []Write, com
 }
 
 func (c *Client) produceAtomic(ctx context.Context, key string, writes []Write, commit *mqv1.GroupOffsets) (Stored, *Error) {
-	request := &mqv1.ProduceAtomicRequest{IdempotencyKey: cmp.Or(key, rand.Text()), Commit: commit}
-	var run *mqv1.TopicRecords
+	call := c.producer.newKeyedCall(cmp.Or(key, rand.Text()))
 	for _, write := range writes {
 		message, err := newOutgoing(write.Topic, write.Record, write.Options)
 		if err != nil {
 			return Stored{}, err
 		}
-		if run == nil || run.Topic != write.Topic {
-			run = &mqv1.TopicRecords{Topic: write.Topic}
-			request.Writes = append(request.Writes, run)
-		}
-		run.Records = append(run.Records, message.record)
-		run.Partitions = append(run.Partitions, message.partition)
+		call.addWrite(write.Topic, message)
 	}
 
+	if commit == nil && len(writes) > 0 {
+		if err := call.run(ctx); err != nil {
+			return Stored{}, err
+		}
+		return storedAt(writes, call.response.Partitions, call.response.Offsets, call.response.IsRepeat), nil
+	}
+
+	request := &mqv1.ProduceAtomicRequest{IdempotencyKey: call.message.IdempotencyKey, Writes: call.message.AtomicWrites, Commit: commit}
 	var response mqv1.ProduceAtomicResponse
 	if err := c.call(ctx, mqv1.ProducerService_ProduceAtomic_FullMethodName, request, &response); err != nil {
 		return Stored{}, err
 	}
-	stored := Stored{IsRepeat: response.IsRepeat}
+	return storedAt(writes, response.Partitions, response.Offsets, response.IsRepeat), nil
+}
+
+func storedAt(writes []Write, partitions []int32, offsets []int64, isRepeat bool) Stored {
+	positions := make([]Position, len(writes))
 	for index, write := range writes {
-		stored.Positions = append(stored.Positions, Position{write.Topic, int(response.Partitions[index]), response.Offsets[index]})
+		positions[index] = Position{write.Topic, int(partitions[index]), offsets[index]}
 	}
-	return stored, nil
+	return Stored{positions, isRepeat}
 }

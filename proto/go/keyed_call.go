@@ -3,6 +3,7 @@ package mq
 import (
 	"context"
 	"time"
+	"unicode/utf8"
 
 	mqv1 "mq/v1"
 )
@@ -10,7 +11,7 @@ import (
 // expiryPrecision is the span of the deadlines that share a timer.
 const expiryPrecision = 10 * time.Millisecond
 
-// A keyedCall is a call of SendOnce. The caller's goroutine submits each attempt to an outbox, and waits for its outcome.
+// A keyedCall is a call of SendOnce, or of SendAtomic without offsets. The caller's goroutine submits each attempt to an outbox, and waits for its outcome.
 //
 // The call takes room in the producer's buffer. If the caller gives up during an attempt, the outbox still holds the record, and
 // so frees that room when the attempt ends.
@@ -18,10 +19,11 @@ type keyedCall struct {
 	producer *producer
 	message  mqv1.ProduceOnceRequest
 	// records and partitions hold the message's slices, which saves two allocations.
-	records    [1]*mqv1.Record
-	partitions [1]int32
-	wireBytes  int64
-	shareBytes int64
+	records      [1]*mqv1.Record
+	partitions   [1]int32
+	recordsCount int
+	wireBytes    int64
+	shareBytes   int64
 	// retry is nil until an attempt has failed.
 	retry *retry
 	// ended gets an element for each attempt that ends while the caller waits.
@@ -37,23 +39,49 @@ type keyedCall struct {
 	failedBroker int32
 }
 
-func (p *producer) newKeyedCall(idempotencyKey, topic string, message outgoing) *keyedCall {
+func (p *producer) newKeyedCall(idempotencyKey string) *keyedCall {
 	c := &keyedCall{producer: p, timeout: p.client.firstTimeout(), ended: make(chan struct{}, 1)}
+	c.message.IdempotencyKey = idempotencyKey
+	c.wireBytes = int64(itemOverheadBytes + len(idempotencyKey))
+	c.shareBytes = int64(len(idempotencyKey))
+	return c
+}
+
+// setRecord gives a call that is not atomic its only record.
+func (c *keyedCall) setRecord(topic string, message outgoing) {
 	c.records[0] = message.record
 	c.partitions[0] = message.partition
-	c.message.IdempotencyKey = idempotencyKey
 	c.message.Topic = topic
 	c.message.Records = c.records[:]
 	c.message.Partitions = c.partitions[:]
+	c.count(topic, message)
+}
 
+// addWrite adds a record to an atomic call.
+func (c *keyedCall) addWrite(topic string, message outgoing) {
+	writes := &c.message.AtomicWrites
+	if len(*writes) == 0 || (*writes)[len(*writes)-1].Topic != topic {
+		*writes = append(*writes, &mqv1.TopicRecords{Topic: topic})
+	}
+	run := (*writes)[len(*writes)-1]
+	run.Records = append(run.Records, message.record)
+	run.Partitions = append(run.Partitions, message.partition)
+	c.count(topic, message)
+}
+
+func (c *keyedCall) count(topic string, message outgoing) {
 	memoryBytes, wireBytes := message.sizes()
-	c.wireBytes = wireBytes + int64(itemOverheadBytes+len(idempotencyKey)+len(topic))
-	c.shareBytes = p.share(memoryBytes + int64(len(idempotencyKey)))
-	return c
+	c.recordsCount++
+	c.wireBytes += wireBytes + int64(len(topic))
+	c.shareBytes = c.producer.share(c.shareBytes + memoryBytes)
 }
 
 // run repeats the call as Client.call does. A first attempt that succeeds needs no context, timer or retry of its own.
 func (c *keyedCall) run(ctx context.Context) *Error {
+	// Text that protobuf cannot encode would fail the other items of the request too.
+	if !utf8.ValidString(c.message.IdempotencyKey) {
+		return invalid("the idempotency key %q is not UTF-8", c.message.IdempotencyKey)
+	}
 	deadline := time.Now().Add(c.producer.client.config.Timeout)
 	if err := c.reserve(ctx, deadline); err != nil {
 		return err

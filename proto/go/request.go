@@ -188,7 +188,7 @@ func (r *request) endCall(call *keyedCall, outcome *mqv1.CallOutcome) {
 	switch {
 	case outcome.Error != nil:
 		call.fail(itemError(outcome.Error), r.outbox.broker, r.began)
-	case len(outcome.Response.GetPartitions()) == 0 || len(outcome.Response.GetOffsets()) == 0:
+	case min(len(outcome.Response.GetPartitions()), len(outcome.Response.GetOffsets())) < call.recordsCount:
 		call.fail(missingOutcome("the outcome of a call has no offset"), r.outbox.broker, r.began)
 	default:
 		call.stored(outcome.Response)

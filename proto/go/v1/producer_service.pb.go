@@ -450,8 +450,11 @@ type ProduceOnceRequest struct {
 	Records        []*Record              `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"` // those of one partition keep their order
 	// Empty: each record's key chooses, as in ProduceRequest, and the idempotency key for the records without one.
 	// Otherwise one partition for all records, or one for each, where -1 lets the keys choose.
-	Partitions    []int32     `protobuf:"varint,4,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
-	Compression   Compression `protobuf:"varint,5,opt,name=compression,proto3,enum=mq.v1.Compression" json:"compression,omitempty"`
+	Partitions  []int32     `protobuf:"varint,4,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Compression Compression `protobuf:"varint,5,opt,name=compression,proto3,enum=mq.v1.Compression" json:"compression,omitempty"`
+	// In place of `topic`, `records` and `partitions`: makes the call equal to ProduceAtomic without `commit`. In this form,
+	// atomic calls can share a ProduceMany request.
+	AtomicWrites  []*TopicRecords `protobuf:"bytes,6,rep,name=atomic_writes,json=atomicWrites,proto3" json:"atomic_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,6 +522,13 @@ func (x *ProduceOnceRequest) GetCompression() Compression {
 		return x.Compression
 	}
 	return Compression_COMPRESSION_UNSPECIFIED
+}
+
+func (x *ProduceOnceRequest) GetAtomicWrites() []*TopicRecords {
+	if x != nil {
+		return x.AtomicWrites
+	}
+	return nil
 }
 
 // Where each record of the request is stored, in the order of the request.
@@ -1714,7 +1724,7 @@ const file_mq_v1_producer_service_proto_rawDesc = "" +
 	"durability\x12(\n" +
 	"\x10log_start_offset\x18\a \x01(\x03R\x0elogStartOffset\x12%\n" +
 	"\x0ehigh_watermark\x18\b \x01(\x03R\rhighWatermark\x12\x1c\n" +
-	"\tduplicate\x18\t \x01(\bR\tduplicate\"\xd2\x01\n" +
+	"\tduplicate\x18\t \x01(\bR\tduplicate\"\x8c\x02\n" +
 	"\x12ProduceOnceRequest\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12'\n" +
@@ -1722,7 +1732,8 @@ const file_mq_v1_producer_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x03(\x05R\n" +
 	"partitions\x124\n" +
-	"\vcompression\x18\x05 \x01(\x0e2\x12.mq.v1.CompressionR\vcompression\"l\n" +
+	"\vcompression\x18\x05 \x01(\x0e2\x12.mq.v1.CompressionR\vcompression\x128\n" +
+	"\ratomic_writes\x18\x06 \x03(\v2\x13.mq.v1.TopicRecordsR\fatomicWrites\"l\n" +
 	"\x13ProduceOnceResponse\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\x05R\n" +
@@ -1882,51 +1893,52 @@ var file_mq_v1_producer_service_proto_depIdxs = []int32{
 	32, // 7: mq.v1.ProducedPartition.durability:type_name -> mq.v1.Durability
 	27, // 8: mq.v1.ProduceOnceRequest.records:type_name -> mq.v1.Record
 	28, // 9: mq.v1.ProduceOnceRequest.compression:type_name -> mq.v1.Compression
-	1,  // 10: mq.v1.ProduceManyRequest.batches:type_name -> mq.v1.ProduceRequest
-	5,  // 11: mq.v1.ProduceManyRequest.calls:type_name -> mq.v1.ProduceOnceRequest
-	9,  // 12: mq.v1.ProduceManyResponse.batches:type_name -> mq.v1.BatchOutcome
-	10, // 13: mq.v1.ProduceManyResponse.calls:type_name -> mq.v1.CallOutcome
-	31, // 14: mq.v1.BatchOutcome.error:type_name -> mq.v1.ItemError
-	3,  // 15: mq.v1.BatchOutcome.response:type_name -> mq.v1.ProduceResponse
-	31, // 16: mq.v1.CallOutcome.error:type_name -> mq.v1.ItemError
-	6,  // 17: mq.v1.CallOutcome.response:type_name -> mq.v1.ProduceOnceResponse
-	12, // 18: mq.v1.ProduceAtomicRequest.writes:type_name -> mq.v1.TopicRecords
-	33, // 19: mq.v1.ProduceAtomicRequest.commit:type_name -> mq.v1.GroupOffsets
-	28, // 20: mq.v1.ProduceAtomicRequest.compression:type_name -> mq.v1.Compression
-	27, // 21: mq.v1.TopicRecords.records:type_name -> mq.v1.Record
-	1,  // 22: mq.v1.ProduceStreamRequest.request:type_name -> mq.v1.ProduceRequest
-	31, // 23: mq.v1.ProduceStreamResponse.error:type_name -> mq.v1.ItemError
-	3,  // 24: mq.v1.ProduceStreamResponse.response:type_name -> mq.v1.ProduceResponse
-	30, // 25: mq.v1.RecallRequest.topic_partition:type_name -> mq.v1.TopicPartition
-	27, // 26: mq.v1.PrepareRequest.record:type_name -> mq.v1.Record
-	0,  // 27: mq.v1.ResolveRequest.resolution:type_name -> mq.v1.Resolution
-	26, // 28: mq.v1.WatchUnresolvedResponse.messages:type_name -> mq.v1.HalfMessage
-	27, // 29: mq.v1.HalfMessage.record:type_name -> mq.v1.Record
-	1,  // 30: mq.v1.ProducerService.Produce:input_type -> mq.v1.ProduceRequest
-	5,  // 31: mq.v1.ProducerService.ProduceOnce:input_type -> mq.v1.ProduceOnceRequest
-	11, // 32: mq.v1.ProducerService.ProduceAtomic:input_type -> mq.v1.ProduceAtomicRequest
-	7,  // 33: mq.v1.ProducerService.ProduceMany:input_type -> mq.v1.ProduceManyRequest
-	14, // 34: mq.v1.ProducerService.ProduceStream:input_type -> mq.v1.ProduceStreamRequest
-	16, // 35: mq.v1.ProducerService.InitProducer:input_type -> mq.v1.InitProducerRequest
-	18, // 36: mq.v1.ProducerService.Recall:input_type -> mq.v1.RecallRequest
-	20, // 37: mq.v1.ProducerService.Prepare:input_type -> mq.v1.PrepareRequest
-	22, // 38: mq.v1.ProducerService.Resolve:input_type -> mq.v1.ResolveRequest
-	24, // 39: mq.v1.ProducerService.WatchUnresolved:input_type -> mq.v1.WatchUnresolvedRequest
-	3,  // 40: mq.v1.ProducerService.Produce:output_type -> mq.v1.ProduceResponse
-	6,  // 41: mq.v1.ProducerService.ProduceOnce:output_type -> mq.v1.ProduceOnceResponse
-	13, // 42: mq.v1.ProducerService.ProduceAtomic:output_type -> mq.v1.ProduceAtomicResponse
-	8,  // 43: mq.v1.ProducerService.ProduceMany:output_type -> mq.v1.ProduceManyResponse
-	15, // 44: mq.v1.ProducerService.ProduceStream:output_type -> mq.v1.ProduceStreamResponse
-	17, // 45: mq.v1.ProducerService.InitProducer:output_type -> mq.v1.InitProducerResponse
-	19, // 46: mq.v1.ProducerService.Recall:output_type -> mq.v1.RecallResponse
-	21, // 47: mq.v1.ProducerService.Prepare:output_type -> mq.v1.PrepareResponse
-	23, // 48: mq.v1.ProducerService.Resolve:output_type -> mq.v1.ResolveResponse
-	25, // 49: mq.v1.ProducerService.WatchUnresolved:output_type -> mq.v1.WatchUnresolvedResponse
-	40, // [40:50] is the sub-list for method output_type
-	30, // [30:40] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	12, // 10: mq.v1.ProduceOnceRequest.atomic_writes:type_name -> mq.v1.TopicRecords
+	1,  // 11: mq.v1.ProduceManyRequest.batches:type_name -> mq.v1.ProduceRequest
+	5,  // 12: mq.v1.ProduceManyRequest.calls:type_name -> mq.v1.ProduceOnceRequest
+	9,  // 13: mq.v1.ProduceManyResponse.batches:type_name -> mq.v1.BatchOutcome
+	10, // 14: mq.v1.ProduceManyResponse.calls:type_name -> mq.v1.CallOutcome
+	31, // 15: mq.v1.BatchOutcome.error:type_name -> mq.v1.ItemError
+	3,  // 16: mq.v1.BatchOutcome.response:type_name -> mq.v1.ProduceResponse
+	31, // 17: mq.v1.CallOutcome.error:type_name -> mq.v1.ItemError
+	6,  // 18: mq.v1.CallOutcome.response:type_name -> mq.v1.ProduceOnceResponse
+	12, // 19: mq.v1.ProduceAtomicRequest.writes:type_name -> mq.v1.TopicRecords
+	33, // 20: mq.v1.ProduceAtomicRequest.commit:type_name -> mq.v1.GroupOffsets
+	28, // 21: mq.v1.ProduceAtomicRequest.compression:type_name -> mq.v1.Compression
+	27, // 22: mq.v1.TopicRecords.records:type_name -> mq.v1.Record
+	1,  // 23: mq.v1.ProduceStreamRequest.request:type_name -> mq.v1.ProduceRequest
+	31, // 24: mq.v1.ProduceStreamResponse.error:type_name -> mq.v1.ItemError
+	3,  // 25: mq.v1.ProduceStreamResponse.response:type_name -> mq.v1.ProduceResponse
+	30, // 26: mq.v1.RecallRequest.topic_partition:type_name -> mq.v1.TopicPartition
+	27, // 27: mq.v1.PrepareRequest.record:type_name -> mq.v1.Record
+	0,  // 28: mq.v1.ResolveRequest.resolution:type_name -> mq.v1.Resolution
+	26, // 29: mq.v1.WatchUnresolvedResponse.messages:type_name -> mq.v1.HalfMessage
+	27, // 30: mq.v1.HalfMessage.record:type_name -> mq.v1.Record
+	1,  // 31: mq.v1.ProducerService.Produce:input_type -> mq.v1.ProduceRequest
+	5,  // 32: mq.v1.ProducerService.ProduceOnce:input_type -> mq.v1.ProduceOnceRequest
+	11, // 33: mq.v1.ProducerService.ProduceAtomic:input_type -> mq.v1.ProduceAtomicRequest
+	7,  // 34: mq.v1.ProducerService.ProduceMany:input_type -> mq.v1.ProduceManyRequest
+	14, // 35: mq.v1.ProducerService.ProduceStream:input_type -> mq.v1.ProduceStreamRequest
+	16, // 36: mq.v1.ProducerService.InitProducer:input_type -> mq.v1.InitProducerRequest
+	18, // 37: mq.v1.ProducerService.Recall:input_type -> mq.v1.RecallRequest
+	20, // 38: mq.v1.ProducerService.Prepare:input_type -> mq.v1.PrepareRequest
+	22, // 39: mq.v1.ProducerService.Resolve:input_type -> mq.v1.ResolveRequest
+	24, // 40: mq.v1.ProducerService.WatchUnresolved:input_type -> mq.v1.WatchUnresolvedRequest
+	3,  // 41: mq.v1.ProducerService.Produce:output_type -> mq.v1.ProduceResponse
+	6,  // 42: mq.v1.ProducerService.ProduceOnce:output_type -> mq.v1.ProduceOnceResponse
+	13, // 43: mq.v1.ProducerService.ProduceAtomic:output_type -> mq.v1.ProduceAtomicResponse
+	8,  // 44: mq.v1.ProducerService.ProduceMany:output_type -> mq.v1.ProduceManyResponse
+	15, // 45: mq.v1.ProducerService.ProduceStream:output_type -> mq.v1.ProduceStreamResponse
+	17, // 46: mq.v1.ProducerService.InitProducer:output_type -> mq.v1.InitProducerResponse
+	19, // 47: mq.v1.ProducerService.Recall:output_type -> mq.v1.RecallResponse
+	21, // 48: mq.v1.ProducerService.Prepare:output_type -> mq.v1.PrepareResponse
+	23, // 49: mq.v1.ProducerService.Resolve:output_type -> mq.v1.ResolveResponse
+	25, // 50: mq.v1.ProducerService.WatchUnresolved:output_type -> mq.v1.WatchUnresolvedResponse
+	41, // [41:51] is the sub-list for method output_type
+	31, // [31:41] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_producer_service_proto_init() }

@@ -120,7 +120,9 @@ export class Client {
       }
 
       options.signal?.throwIfAborted();
-      new KeyedCall(this.#keyedCalls, key, name, converted).start(settler, options.signal);
+      const [records, partitions] = [[converted.message], [converted.partition]];
+      const message = { idempotencyKey: key, topic: name, records, partitions, compression: 0, atomicWrites: [] };
+      new KeyedCall(this.#keyedCalls, message, [name]).start(settler, options.signal);
     } catch (error) {
       settler.reject(error);
     }
@@ -129,7 +131,7 @@ export class Client {
 
   /** Stores records in several topics and commits a group's offsets, all or nothing. */
   sendAtomic(writes: readonly Write[], options: AtomicOptions = {}): Promise<Stored> {
-    return this.#ledger.track(() => sendAtomic(this.#brokers, writes, options));
+    return this.#ledger.track(() => sendAtomic(this.#brokers, writes, options, this.#keyedCalls));
   }
 
   /** Joins a group. When this resolves, the group's position is fixed, so "latest" misses no record that is sent afterwards. */

@@ -5,6 +5,7 @@ import type { Brokers } from "./brokers.js";
 import { ProduceAtomicRequest, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
 import { GroupOffsets } from "./generated/mq/v1/record.js";
 import { callSendHook } from "./hooks.js";
+import { KeyedCall, KeyedCalls, storedAt } from "./once.js";
 import { text } from "./options.js";
 import { type Outgoing, outgoing, type Position, type Write } from "./records.js";
 import type { Settler } from "./send.js";
@@ -26,12 +27,12 @@ export interface AtomicOptions {
   signal?: AbortSignal;
 }
 
-/** Makes the call inside the send hook. */
+/** Makes the call inside the send hook. `through` is the commit of a group's member, or the queue for calls without offsets. */
 export async function sendAtomic(
   brokers: Brokers,
   writes: readonly Write[],
   options: AtomicOptions,
-  memberCommit?: GroupOffsets,
+  through: GroupOffsets | KeyedCalls,
 ): Promise<Stored> {
   const topics = writes.map(({ topic }) => text("the topic", topic));
   const records = writes.map((write) => outgoing(write.record, write));
@@ -40,16 +41,26 @@ export async function sendAtomic(
     for (const [index, write] of writes.entries()) {
       hooked.push(callSendHook(brokers.settings.hooks.send, write, records[index], brokers.warn));
     }
-    const request = atomicRequest(topics, records, options, memberCommit);
-    const { partitions, offsets, isRepeat } = await brokers.call(ProducerServiceService.produceAtomic, request, options.signal);
+    const isQueue = through instanceof KeyedCalls;
+    const request = atomicRequest(topics, records, options, isQueue ? undefined : through);
+    const stored =
+      isQueue && request.commit === undefined && topics.length > 0
+        ? await enqueue(through, request, topics, options.signal)
+        : storedAt(topics, await brokers.call(ProducerServiceService.produceAtomic, request, options.signal));
 
-    const positions = topics.map((topic, index) => ({ topic, partition: partitions[index], offset: offsets[index] }));
-    for (const [index, position] of positions.entries()) hooked[index]?.resolve(position);
-    return { positions, isRepeat };
+    for (const [index, position] of stored.positions.entries()) hooked[index]?.resolve(position);
+    return stored;
   } catch (error) {
     for (const settler of hooked) settler?.reject(error);
     throw error;
   }
+}
+
+function enqueue(calls: KeyedCalls, request: ProduceAtomicRequest, topics: string[], signal?: AbortSignal): Promise<Stored> {
+  signal?.throwIfAborted();
+  const idempotencyKey = text("the idempotency key", request.idempotencyKey);
+  const message = { idempotencyKey, topic: "", records: [], partitions: [], compression: 0, atomicWrites: request.writes };
+  return new Promise((resolve, reject) => new KeyedCall(calls, message, topics).start({ resolve, reject }, signal));
 }
 
 function atomicRequest(

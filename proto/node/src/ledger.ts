@@ -7,7 +7,6 @@
  */
 
 import { Account } from "./account.js";
-import { senders } from "./context.js";
 import { addUnaccounted } from "./exit.js";
 import { Owner } from "./owner.js";
 import { type Failure, Send, SendPromise, type Settler } from "./send.js";

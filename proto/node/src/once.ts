@@ -1,5 +1,5 @@
 /**
- * The calls of `sendOnce`, from their queue to their outcome.
+ * The calls of `sendOnce`, and atomic calls without offsets, from their queue to their outcome.
  *
  * The calls have no order, so any number of them can be in flight. Calls that fail in the same way at the same time are retried
  * together, and one timer watches the deadlines of all, because a timer for each would cost more than the call itself.
@@ -8,13 +8,21 @@
 import { Retry } from "./brokers.js";
 import { detached } from "./context.js";
 import { closedError, MqError } from "./errors.js";
-import type { ProduceOnceRequest, ProduceOnceResponse } from "./generated/mq/v1/producer_service.js";
+import type { ProduceOnceRequest, ProduceOnceResponse, TopicRecords } from "./generated/mq/v1/producer_service.js";
 import type { Stored } from "./keyed.js";
-import { type Outgoing, recordSizeBytes } from "./records.js";
+import { recordSizeBytes } from "./records.js";
 import { ITEM_OVERHEAD_BYTES, type Item, type SharedRequest } from "./request.js";
 import type { Settler } from "./send.js";
 import type { Sender, Source } from "./sender.js";
 import { onAbort } from "./signals.js";
+
+export function storedAt(topics: readonly string[], { partitions, offsets, isRepeat }: ProduceOnceResponse): Stored {
+  return { positions: topics.map((topic, index) => ({ topic, partition: partitions[index], offset: offsets[index] })), isRepeat };
+}
+
+function runSizeBytes({ topic, records }: TopicRecords): number {
+  return records.reduce((sum, record) => sum + recordSizeBytes(record), topic.length);
+}
 
 export class KeyedCall implements Item<ProduceOnceResponse> {
   readonly sizeBytes: number;
@@ -28,14 +36,15 @@ export class KeyedCall implements Item<ProduceOnceResponse> {
   #send: Settler<Stored> | undefined;
   #unregister: (() => void) | undefined;
 
+  /** `topics` has an element for each record of the message. */
   constructor(
     readonly calls: KeyedCalls,
-    idempotencyKey: string,
-    readonly topic: string,
-    { message, partition }: Outgoing,
+    message: ProduceOnceRequest,
+    readonly topics: readonly string[],
   ) {
-    this.message = { idempotencyKey, topic, records: [message], partitions: [partition], compression: 0 };
-    this.sizeBytes = ITEM_OVERHEAD_BYTES + idempotencyKey.length + topic.length + recordSizeBytes(message);
+    this.message = message;
+    this.sizeBytes = ITEM_OVERHEAD_BYTES + message.idempotencyKey.length + runSizeBytes(message);
+    for (const run of message.atomicWrites) this.sizeBytes += runSizeBytes(run);
   }
 
   start(send: Settler<Stored>, signal: AbortSignal | undefined): void {
@@ -44,9 +53,9 @@ export class KeyedCall implements Item<ProduceOnceResponse> {
     this.calls.add(this);
   }
 
-  succeeded({ partitions, offsets, isRepeat }: ProduceOnceResponse): void {
+  succeeded(response: ProduceOnceResponse): void {
     this.attempt?.retry.succeeded();
-    this.#settle()?.resolve({ positions: [{ topic: this.topic, partition: partitions[0], offset: offsets[0] }], isRepeat });
+    this.#settle()?.resolve(storedAt(this.topics, response));
   }
 
   failed(error: MqError): void {

@@ -37,7 +37,7 @@ async function* readFrom(
   signal: AbortSignal | undefined,
 ): AsyncGenerator<ReceivedRecord, void> {
   const maxWaitMs = Math.min(FETCH_WAIT_MAX_MS, Math.floor(brokers.settings.timeoutMs / 4));
-  for (let offset = firstOffset; !signal?.aborted; ) {
+  for (let offset = firstOffset; !signal?.aborted;) {
     const request = FetchRequest.create({ partitions: [{ topicPartition, start: { offset } }], maxWaitMs });
     const fetched = await poll(brokers, ConsumerServiceService.fetch, request, ({ partitions }) => partitions.at(0), signal);
     offset = fetched?.nextOffset ?? offset;

@@ -148,8 +148,17 @@ pub(super) fn once_call(
     header_key: String,
 ) -> Result<KeyedProduce, Error> {
     let mut keyed = begin(call, request.idempotency_key, header_key, request.compression, time_left)?;
-    keyed.topics = vec![topic_name(request.topic)?];
-    add_records(&mut keyed, 0, request.records, &request.partitions)?;
+    if request.atomic_writes.is_empty() {
+        keyed.topics = vec![topic_name(request.topic)?];
+        add_records(&mut keyed, 0, request.records, &request.partitions)?;
+    } else if request.topic.is_empty() && request.records.is_empty() && request.partitions.is_empty() {
+        make_atomic(&mut keyed, request.atomic_writes)?;
+    } else {
+        return Err(invalid(
+            "atomic_writes",
+            "they replace `topic`, `records` and `partitions`; give only one of the two forms",
+        ));
+    }
     Ok(keyed)
 }
 
@@ -166,21 +175,25 @@ pub(super) async fn produce_atomic(
 ) -> Answer<v1::ProduceAtomicResponse> {
     call.hold_after_pause().await;
     let mut keyed = begin(call, request.idempotency_key, header_key?, request.compression, time_left)?;
-    keyed.is_atomic = true;
     keyed.commit = request.commit.map(|commit| next_offsets(call, commit)).transpose()?;
-
-    let mut indexes = BTreeMap::new();
-    for write in request.writes {
-        let topic = *indexes.entry(topic_name(write.topic)?).or_insert_with_key(|name| {
-            keyed.topics.push(name.clone());
-            keyed.topics.len() as u32 - 1
-        });
-        add_records(&mut keyed, topic, write.records, &write.partitions)?;
-    }
+    make_atomic(&mut keyed, request.writes)?;
 
     let answer = call.broker.keyed().produce(keyed).await.map_err(counted)?;
     let (partitions, offsets) = places(&answer);
     Ok(v1::ProduceAtomicResponse { partitions, offsets, is_repeat: answer.is_repeat })
+}
+
+fn make_atomic(keyed: &mut KeyedProduce, writes: Vec<v1::TopicRecords>) -> Result<(), Error> {
+    keyed.is_atomic = true;
+    let mut indexes = BTreeMap::new();
+    for write in writes {
+        let topic = *indexes.entry(topic_name(write.topic)?).or_insert_with_key(|name| {
+            keyed.topics.push(name.clone());
+            keyed.topics.len() as u32 - 1
+        });
+        add_records(keyed, topic, write.records, &write.partitions)?;
+    }
+    Ok(())
 }
 
 /// A call without records.

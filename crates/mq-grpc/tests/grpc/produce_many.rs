@@ -1,6 +1,6 @@
 //! ProduceMany: each batch and each call has its own outcome.
 
-use crate::keyed::once;
+use crate::keyed::{atomic, once};
 use crate::running::{Connected, reason, start, start_three, to_partition, within};
 use mq_proto::v1::{self, ErrorReason};
 
@@ -111,4 +111,27 @@ async fn a_partition_without_a_leader_delays_no_other_outcome() {
         answered.extend(response.calls.into_iter().map(|it| (it.index, it.error)));
     }
     assert_eq!(answered, [(1, None), (1, None)]);
+}
+
+#[tokio::test]
+async fn a_call_with_atomic_writes_is_the_same_as_produce_atomic() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.create("u", 1).await;
+    let whole = atomic("k", &[("t", "a"), ("u", "b")]);
+    let as_once = |call: v1::ProduceAtomicRequest| v1::ProduceOnceRequest {
+        idempotency_key: call.idempotency_key,
+        atomic_writes: call.writes,
+        ..Default::default()
+    };
+
+    let calls = vec![
+        as_once(whole.clone()),
+        as_once(atomic("missing", &[("t", "c"), ("missing", "d")])),
+        v1::ProduceOnceRequest { topic: "t".into(), ..as_once(atomic("both", &[("t", "e")])) },
+    ];
+    let outcomes = running.many(Vec::new(), calls).await;
+    assert_eq!(outcomes, [Ok((0, false)), Err(ErrorReason::UnknownTopic), Err(ErrorReason::InvalidRequest)]);
+    assert!(running.atomic(&whole).await.unwrap().is_repeat);
+    assert_eq!([running.stored("t").await, running.stored("u").await], [["a"], ["b"]]);
 }

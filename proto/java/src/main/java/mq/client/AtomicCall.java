@@ -6,6 +6,7 @@ import java.util.Objects;
 import java.util.UUID;
 import mq.v1.GroupOffsets;
 import mq.v1.ProduceAtomicRequest;
+import mq.v1.ProduceOnceRequest;
 import mq.v1.ProducerServiceGrpc;
 import mq.v1.TopicRecords;
 
@@ -63,7 +64,7 @@ public final class AtomicCall {
 
   /**
    * Makes the call, and blocks until it is durable. After an exception, calling this again stores
-   * nothing twice.
+   * nothing twice. Calls without offsets share requests and the buffer with other sends.
    */
   public Stored send() {
     return Outgoing.around(client.sendHook, writes, this::call);
@@ -78,14 +79,17 @@ public final class AtomicCall {
     }
     addedCount = shown.size();
 
-    var response =
-        client.brokers.call(ProducerServiceGrpc.getProduceAtomicMethod(), request.build());
-    List<Position> positions = new ArrayList<>();
-    for (Write write : shown) {
-      int index = positions.size();
-      positions.add(
-          new Position(write.topic(), response.getPartitions(index), response.getOffsets(index)));
+    ProduceAtomicRequest built = request.build();
+    if (!built.hasCommit() && !shown.isEmpty()) {
+      var once =
+          ProduceOnceRequest.newBuilder()
+              .setIdempotencyKey(built.getIdempotencyKey())
+              .addAllAtomicWrites(built.getWritesList());
+      return new KeyedCall(client.producer, once.build()).run(shown);
     }
-    return new Stored(List.copyOf(positions), response.getIsRepeat());
+
+    var response = client.brokers.call(ProducerServiceGrpc.getProduceAtomicMethod(), built);
+    return Stored.of(
+        shown, response.getPartitionsList(), response.getOffsetsList(), response.getIsRepeat());
   }
 }

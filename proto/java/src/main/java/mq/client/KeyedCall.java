@@ -7,8 +7,9 @@ import mq.v1.ProduceOnceRequest;
 import mq.v1.ProduceOnceResponse;
 
 /**
- * One call of sendOnce, which is repeated unchanged until the client's timeout. The caller's thread
- * watches that timeout, because a request also serves callers that have more time.
+ * One call of sendOnce, or an atomic call without offsets, which is repeated unchanged until the
+ * client's timeout. The caller's thread watches that timeout, because a request also serves callers
+ * that have more time.
  */
 final class KeyedCall implements Sender.Item {
   /** A shorter deadline for a call's last attempt would make a healthy broker seem silent. */
@@ -33,21 +34,26 @@ final class KeyedCall implements Sender.Item {
   private MqException failure;
 
   KeyedCall(Producer producer, String idempotencyKey, String topic, Message message) {
-    this.producer = producer;
-    request =
+    this(
+        producer,
         ProduceOnceRequest.newBuilder()
             .setIdempotencyKey(idempotencyKey)
             .setTopic(topic)
             .addRecords(message.record)
             .addPartitions(message.chosenPartition)
-            .build();
+            .build());
+  }
+
+  KeyedCall(Producer producer, ProduceOnceRequest request) {
+    this.producer = producer;
+    this.request = request;
     sizeBytes = request.getSerializedSize();
     deadline = Brokers.now() + producer.brokers.timeoutMs;
     retry = new Retry(producer.brokers, producer.brokers.timeoutMs);
   }
 
-  /** Makes the call, and blocks until it has ended. */
-  Stored run() {
+  /** Makes the call, whose request has these writes, and blocks until it has ended. */
+  Stored run(List<Write> writes) {
     producer.takeRoom(sizeBytes, producer.brokers.timeoutMs);
     try {
       submit();
@@ -63,9 +69,8 @@ final class KeyedCall implements Sender.Item {
     if (failure != null) {
       throw failure.copy();
     }
-    var position =
-        new Position(request.getTopic(), response.getPartitions(0), response.getOffsets(0));
-    return new Stored(List.of(position), response.getIsRepeat());
+    return Stored.of(
+        writes, response.getPartitionsList(), response.getOffsetsList(), response.getIsRepeat());
   }
 
   @Override

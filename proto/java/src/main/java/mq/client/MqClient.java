@@ -29,7 +29,7 @@ public final class MqClient implements AutoCloseable {
   final SendHook sendHook;
   final HandlerHook handlerHook;
   private final Ledger ledger = new Ledger();
-  private final Producer producer;
+  final Producer producer;
   private final Set<Session<?, ?>> sessions = ConcurrentHashMap.newKeySet();
 
   /** The producer's threads are daemons, so the JVM would otherwise drop unconfirmed messages. */
@@ -97,7 +97,8 @@ public final class MqClient implements AutoCloseable {
     return Outgoing.around(
         sendHook,
         List.of(new Write(topic, message)),
-        shown -> new KeyedCall(producer, idempotencyKey, topic, shown.get(0).message()).run());
+        shown ->
+            new KeyedCall(producer, idempotencyKey, topic, shown.getFirst().message()).run(shown));
   }
 
   /** Begins a call that takes effect completely or not at all. */
