@@ -154,7 +154,7 @@ export class Cluster {
 
   /** Makes the next `count` records of a queue dead letters. */
   rejectAll(topic: string, group: string, count: number, reason: string): void {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const { records } = this.post(`v1/queues/${topic}/${group}/pull?wait_ms=60000&limit=${Math.min(left, 500)}`);
       if (records.length === 0) throw new Error(`${left} records were not delivered`);
       this.post(`v1/queues/${topic}/${group}/ack`, { reject: records.map((it) => it.lock_token), reason });
