@@ -81,10 +81,18 @@ impl KeyRules {
     /// A reply that has neither a producer, a complete call nor an ending asks for a new producer id.
     pub(crate) fn claim(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
         draft.check_image()?;
-        if claim.closes_table && draft.state.keys.closed_at_ms == 0 {
+        let closes_table = claim.closes_table;
+        let status = self.status_for(draft, name, claim)?;
+
+        // Only now, because a claim that is refused must change nothing.
+        if closes_table && draft.state.keys.closed_at_ms == 0 {
             let now_ms = self.now_ms(draft);
             draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms: 0, closed_at_ms: now_ms }));
         }
+        Ok(KeyStatus { is_drained: draft.state.keys.is_drained(), ..status })
+    }
+
+    fn status_for(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
         let known = draft.state.keys.get(claim.key);
         let shared_name = known.as_ref().and_then(|call| call.shared_in).map(KeyId::name);
         let name = shared_name.as_deref().unwrap_or(name);
@@ -116,7 +124,7 @@ impl KeyRules {
             Some(call) => Some(self.claim_again(draft, call, claim)),
             None => self.claim_first(draft, name, claim)?,
         };
-        Ok(KeyStatus { call, ending, is_drained: draft.state.keys.is_drained() })
+        Ok(KeyStatus { call, ending, is_drained: false })
     }
 
     fn claim_first(

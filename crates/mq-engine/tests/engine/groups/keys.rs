@@ -253,3 +253,13 @@ fn the_retry_of_a_member_aborts_its_shared_call_which_frees_all_keys() {
     groups.ok(Action::Complete(ending.marker).on(&ending.id));
     assert!(!groups.knows(1) && !groups.knows(2) && !groups.knows(9));
 }
+
+#[test]
+fn a_refused_claim_does_not_close_the_table() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim(1));
+
+    let reused = Claim { key: key(1), digest: 2, closes_table: true, ..Claim::default() };
+    assert!(groups.call(Action::Claim(Box::new(reused)).on(&key(1).name())).is_err());
+    assert!(groups.status(claim(2)).call.is_some());
+}
