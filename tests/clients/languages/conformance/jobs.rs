@@ -90,7 +90,10 @@ pub(crate) fn elsewhere(scene: &mut Scene) {
             // Workers take turns. After this job, it would be the holder's turn again.
             scene.append_values(["between"]);
             next_job(&mut workers).1.succeed();
-            scene.wait_for_queue(|queue| queue.consumers.iter().filter(|it| it.waiting).count() == 2);
+            // Until that job's acknowledgement is stored, the operator would release it too.
+            scene.wait_for_queue(|queue| {
+                queue.locked_count == 1 && queue.consumers.iter().filter(|it| it.waiting).count() == 2
+            });
             if is_released {
                 scene.release_locks();
             }
