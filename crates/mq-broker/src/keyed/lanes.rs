@@ -40,7 +40,7 @@ pub(crate) struct Member {
 /// Stores the members of a transaction in one session.
 type Store = dyn Fn(Vec<Arc<Member>>) -> BoxFuture<'static, Outcomes> + Send + Sync;
 
-/// What all members of a transaction have in common. With the same partitions, no call waits for a partition of another.
+/// The properties that all members of a transaction share. With the same partitions, no call waits for a partition of another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lane {
     coordinator: QuorumId,
@@ -79,7 +79,7 @@ impl Member {
     }
 }
 
-/// One for each member; `None`: nothing is stored, and the member should try alone.
+/// The outcome of each member; `None`: nothing is stored, and the member should try alone.
 pub(crate) type Outcomes = Arc<[Option<Result<KeyedAnswer, Error>>]>;
 
 /// Begins the transactions of lanes.
