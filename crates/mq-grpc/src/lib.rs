@@ -13,6 +13,8 @@ mod starting;
 mod status;
 mod transport;
 
+use hashbrown as _; // only for its features; see Cargo.toml
+
 pub use gateway::{Gateway, Services, Web};
 pub use server::Grpc;
 pub use services::keyed::{IDEMPOTENCY_KEY, header_key};

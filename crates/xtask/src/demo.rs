@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use cargo_metadata::Metadata;
-use hashbrown as _; // only for its features; see Cargo.toml
 
 use crate::{
     cargo::{artifacts, cargo_command, succeeds},
