@@ -131,7 +131,7 @@ export class Client {
 
   /** Stores records in several topics and commits a group's offsets, all or nothing. */
   sendAtomic(writes: readonly Write[], options: AtomicOptions = {}): Promise<Stored> {
-    return this.#ledger.track(() => sendAtomic(this.#brokers, writes, options, this.#keyedCalls));
+    return this.#ledger.track(() => sendAtomic(this.#brokers, this.#keyedCalls, writes, options));
   }
 
   /** Joins a group. When this resolves, the group's position is fixed, so "latest" misses no record that is sent afterwards. */

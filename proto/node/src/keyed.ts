@@ -5,7 +5,7 @@ import type { Brokers } from "./brokers.js";
 import { ProduceAtomicRequest, ProducerServiceService } from "./generated/mq/v1/producer_service.js";
 import { GroupOffsets } from "./generated/mq/v1/record.js";
 import { callSendHook } from "./hooks.js";
-import { KeyedCall, KeyedCalls, storedAt } from "./once.js";
+import { KeyedCall, type KeyedCalls, storedAt } from "./once.js";
 import { text } from "./options.js";
 import { type Outgoing, outgoing, type Position, type Write } from "./records.js";
 import type { Settler } from "./send.js";
@@ -27,12 +27,24 @@ export interface AtomicOptions {
   signal?: AbortSignal;
 }
 
-/** Makes the call inside the send hook. `through` is the commit of a group's member, or the queue for calls without offsets. */
-export async function sendAtomic(
+/** A call without offsets shares a request with the other `calls`. */
+export function sendAtomic(brokers: Brokers, calls: KeyedCalls, writes: readonly Write[], options: AtomicOptions): Promise<Stored> {
+  return insideSendHook(brokers, writes, (topics, records) => {
+    const request = atomicRequest(topics, records, options);
+    if (request.commit === undefined && topics.length > 0) return enqueue(calls, request, topics, options.signal);
+    return sendAlone(brokers, request, topics, options.signal);
+  });
+}
+
+/** Stores the writes together with the offsets of a group's member. */
+export function sendWithCommit(brokers: Brokers, writes: readonly Write[], commit: GroupOffsets): Promise<Stored> {
+  return insideSendHook(brokers, writes, (topics, records) => sendAlone(brokers, { ...atomicRequest(topics, records, {}), commit }, topics));
+}
+
+async function insideSendHook(
   brokers: Brokers,
   writes: readonly Write[],
-  options: AtomicOptions,
-  through: GroupOffsets | KeyedCalls,
+  store: (topics: string[], records: Outgoing[]) => Promise<Stored>,
 ): Promise<Stored> {
   const topics = writes.map(({ topic }) => text("the topic", topic));
   const records = writes.map((write) => outgoing(write.record, write));
@@ -41,12 +53,7 @@ export async function sendAtomic(
     for (const [index, write] of writes.entries()) {
       hooked.push(callSendHook(brokers.settings.hooks.send, write, records[index], brokers.warn));
     }
-    const isQueue = through instanceof KeyedCalls;
-    const request = atomicRequest(topics, records, options, isQueue ? undefined : through);
-    const stored =
-      isQueue && request.commit === undefined && topics.length > 0
-        ? await enqueue(through, request, topics, options.signal)
-        : storedAt(topics, await brokers.call(ProducerServiceService.produceAtomic, request, options.signal));
+    const stored = await store(topics, records);
 
     for (const [index, position] of stored.positions.entries()) hooked[index]?.resolve(position);
     return stored;
@@ -56,6 +63,10 @@ export async function sendAtomic(
   }
 }
 
+async function sendAlone(brokers: Brokers, request: ProduceAtomicRequest, topics: string[], signal?: AbortSignal): Promise<Stored> {
+  return storedAt(topics, await brokers.call(ProducerServiceService.produceAtomic, request, signal));
+}
+
 function enqueue(calls: KeyedCalls, request: ProduceAtomicRequest, topics: string[], signal?: AbortSignal): Promise<Stored> {
   signal?.throwIfAborted();
   const idempotencyKey = text("the idempotency key", request.idempotencyKey);
@@ -63,13 +74,8 @@ function enqueue(calls: KeyedCalls, request: ProduceAtomicRequest, topics: strin
   return new Promise((resolve, reject) => new KeyedCall(calls, message, topics).start({ resolve, reject }, signal));
 }
 
-function atomicRequest(
-  topics: string[],
-  records: Outgoing[],
-  options: AtomicOptions,
-  memberCommit?: GroupOffsets,
-): ProduceAtomicRequest {
-  const request = ProduceAtomicRequest.create({ idempotencyKey: options.idempotencyKey ?? randomUUID(), commit: memberCommit });
+function atomicRequest(topics: string[], records: Outgoing[], options: AtomicOptions): ProduceAtomicRequest {
+  const request = ProduceAtomicRequest.create({ idempotencyKey: options.idempotencyKey ?? randomUUID() });
   if (options.commit !== undefined) {
     const offsets = options.commit.nextOffsets.map((next) => ({ topicPartition: next, nextOffset: next.offset }));
     request.commit = GroupOffsets.create({ group: options.commit.group, offsets });

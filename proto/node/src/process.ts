@@ -5,7 +5,7 @@ import { type ConsumerOptions, startMessage } from "./consumer.js";
 import { callHandler } from "./context.js";
 import { MqError } from "./errors.js";
 import { GroupServiceService, type ReceiveResponse } from "./generated/mq/v1/group_service.js";
-import { sendAtomic } from "./keyed.js";
+import { sendWithCommit } from "./keyed.js";
 import { Owner } from "./owner.js";
 import { type ReceivedRecord, received, required, type Write } from "./records.js";
 import type { Failure } from "./send.js";
@@ -101,7 +101,7 @@ class Processor {
       commit = { ...commit, offsets: commit.offsets.map((offset) => ({ ...offset, nextOffset })) };
     }
     try {
-      await sendAtomic(this.brokers, writes, {}, commit);
+      await sendWithCommit(this.brokers, writes, commit);
       return undefined;
     } catch (error) {
       if (error instanceof MqError) return error;
