@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, Shared};
 use mq_auth::Session;
 use mq_model::groups::keys::{KeyId, KeyedCall, Plan};
 use mq_node::lanes::Carrier;
+use mq_types::batch::HEADER_BYTES;
 use mq_types::{Compression, QuorumId};
 use prost::Message;
 use std::borrow::Cow;
@@ -20,7 +21,7 @@ use tokio::time::timeout;
 const SHARED_BYTES_MAX: usize = 128 << 10;
 /// The size that each record adds to its call, besides its payload. It also bounds the number of members.
 const RECORD_BYTES: usize = 64;
-/// For how long a transaction holds back the next one of its lane. It needs five syncs in a row, which may take much longer.
+/// For how long a transaction holds back the next one of its lane. It needs four syncs in a row, which may take much longer.
 const HOLD: Duration = Duration::from_millis(10);
 
 /// The size by which calls are limited.
@@ -33,6 +34,8 @@ pub(crate) struct Member {
     pub(crate) call: KeyedProduce,
     pub(crate) key: KeyId,
     pub(crate) plan: Plan,
+    /// The lowest `max.message.bytes` of the call's topics. All members' records for a partition form one batch.
+    pub(crate) batch_bytes_max: usize,
     /// Called for the first member of a transaction.
     pub(crate) store: Box<Store>,
 }
@@ -95,8 +98,8 @@ impl Carrier for SharedCalls {
         size_bytes(&member.call)
     }
 
-    fn size_max(_: &Self::Call) -> usize {
-        SHARED_BYTES_MAX
+    fn size_max(first: &Self::Call) -> usize {
+        SHARED_BYTES_MAX.min(first.batch_bytes_max.saturating_sub(HEADER_BYTES))
     }
 
     async fn carry(&self, _: &Lane, members: Vec<Self::Call>) -> Vec<Self::Outcome> {

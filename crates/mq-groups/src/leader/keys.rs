@@ -23,7 +23,7 @@ use mq_model::groups::keys::{
     Claim, ClaimOutcome, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall, PlannedBatch, Settle,
     Settlement,
 };
-use mq_model::groups::{Marker, Producer, TransactionPhase};
+use mq_model::groups::{Ending, Marker, Producer, TransactionPhase};
 use mq_model::keys::reused_key;
 use mq_model::shares::Warning;
 use mq_types::planted;
@@ -82,17 +82,22 @@ impl KeyRules {
     pub(crate) fn claim(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
         draft.check_image()?;
         let closes_table = claim.closes_table;
-        let status = self.status_for(draft, name, claim)?;
+        let (call, ending) = self.call_and_ending(draft, name, claim)?;
 
         // Only now, because a claim that is refused must change nothing.
         if closes_table && draft.state.keys.closed_at_ms == 0 {
             let now_ms = self.now_ms(draft);
             draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms: 0, closed_at_ms: now_ms }));
         }
-        Ok(KeyStatus { is_drained: draft.state.keys.is_drained(), ..status })
+        Ok(KeyStatus { call, ending, is_drained: draft.state.keys.is_drained() })
     }
 
-    fn status_for(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
+    fn call_and_ending(
+        &mut self,
+        draft: &mut Draft,
+        name: &str,
+        claim: Claim,
+    ) -> Result<(Option<KeyedCall>, Option<Ending>), Error> {
         let known = draft.state.keys.get(claim.key);
         let shared_name = known.as_ref().and_then(|call| call.shared_in).map(KeyId::name);
         let name = shared_name.as_deref().unwrap_or(name);
@@ -113,7 +118,7 @@ impl KeyRules {
 
         let ending = ending_of(draft, name);
         if ending.is_some() && !known.as_ref().is_some_and(|call| call.is_complete) {
-            return Ok(KeyStatus { call: None, ending, is_drained: false });
+            return Ok((None, ending));
         }
 
         let is_same = |digest| digest == claim.digest || Some(digest) == claim.former_digest;
@@ -124,7 +129,7 @@ impl KeyRules {
             Some(call) => Some(self.claim_again(draft, call, claim)),
             None => self.claim_first(draft, name, claim)?,
         };
-        Ok(KeyStatus { call, ending, is_drained: false })
+        Ok((call, ending))
     }
 
     fn claim_first(

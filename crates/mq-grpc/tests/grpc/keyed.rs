@@ -349,7 +349,8 @@ async fn concurrent_atomic_calls_share_markers_and_each_has_its_own_answer_at_an
     brokers[0].create("t", 1).await;
     brokers[0].create("u", 1).await;
     let call = |number: usize| {
-        let (first, second) = (format!("{number}a"), format!("{number}b"));
+        let first = format!("{number}a");
+        let second = format!("{number}b");
         atomic(&number.to_string(), &[("t", &first), ("u", &first), ("t", &second)])
     };
     let calls = Vec::from_iter((0..COUNT).map(call));
@@ -366,7 +367,8 @@ async fn concurrent_atomic_calls_share_markers_and_each_has_its_own_answer_at_an
         })
         .await
     };
-    let (t, u) = (stored("t", 2 * COUNT).await, stored("u", COUNT).await);
+    let t = stored("t", 2 * COUNT).await;
+    let u = stored("u", COUNT).await;
     for (number, answer) in answers.iter().enumerate() {
         let place = |at: usize, letter| (0, answer.offsets[at], format!("{number}{letter}"));
         assert!(t.contains(&place(0, 'a')) && u.contains(&place(1, 'a')) && t.contains(&place(2, 'b')));
@@ -375,8 +377,8 @@ async fn concurrent_atomic_calls_share_markers_and_each_has_its_own_answer_at_an
     assert!(next_offset < 2 * COUNT as i64, "each of the calls has its own marker");
 
     // Repeats and a reused key arrive among new calls.
-    let (new, reused) =
-        (Vec::from_iter((COUNT..2 * COUNT).map(call)), atomic("0", &[("t", "x"), ("u", "x")]));
+    let new = Vec::from_iter((COUNT..2 * COUNT).map(call));
+    let reused = atomic("0", &[("t", "x"), ("u", "x")]);
     let mixed = join_all(calls.iter().zip(&new).flat_map(<[_; 2]>::from).map(|call| send(&brokers[2], call)));
     let (mixed, refusal) = tokio::join!(mixed, brokers[2].atomic(&reused));
     assert_eq!(refusal.unwrap_err().code(), Code::InvalidArgument);
@@ -384,6 +386,41 @@ async fn concurrent_atomic_calls_share_markers_and_each_has_its_own_answer_at_an
         assert!(repeat.is_repeat && repeat.offsets == first.offsets, "{first:?} {repeat:?}");
     }
     stored("u", 2 * COUNT + 1).await;
+}
+
+#[tokio::test]
+async fn atomic_calls_share_batches_within_the_size_limit_of_their_topics() {
+    const COUNT: i64 = 400;
+    let running = start().await;
+    running.create_with("t", 1, &[("max.message.bytes", "4096")]).await;
+    running.create("u", 1).await;
+    let value = "v".repeat(400);
+    let call = |number: i64| atomic(&number.to_string(), &[("t", &value), ("u", "")]);
+    let calls = Vec::from_iter((0..COUNT).map(call));
+    for answer in join_all(calls.iter().map(|call| running.atomic(call))).await {
+        answer.unwrap();
+    }
+
+    let next_offset = running.atomic(&call(COUNT)).await.unwrap().offsets[1];
+    assert!(next_offset < 2 * COUNT, "{COUNT} calls took {next_offset} offsets, so they were stored alone");
+}
+
+#[tokio::test]
+async fn keyless_records_of_atomic_calls_reach_all_partitions() {
+    let running = start().await;
+    running.create("t", 16).await;
+    // Only the small calls can share a transaction.
+    for value in ["small".to_owned(), "large".repeat(2_000)] {
+        let mut reached = std::collections::BTreeSet::new();
+        let mut number = 0;
+        eventually(async || {
+            number += 1;
+            let call = atomic(&format!("{} {number}", value.len()), &[("t", &value)]);
+            reached.extend(running.atomic(&call).await.unwrap().partitions);
+            require(reached.len() == 16, format!("only the partitions {reached:?} have records"))
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

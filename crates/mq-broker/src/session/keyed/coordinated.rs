@@ -22,31 +22,6 @@ use mq_types::{Batch, Offset, PartitionId, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// For how long the keyless records of a coordinator's calls go to the same partition, in ms, so that the calls can share it.
-const STICKY_MS: u64 = 50;
-
-/// The plan that holds if this is the first attempt of a call.
-pub(super) fn plan_of(
-    client: &BrokerSession,
-    call: &KeyedProduce,
-    coordinator: Option<QuorumId>,
-) -> Result<Plan, Error> {
-    let image = client.node().images.current();
-    let turn = (wall_ms().unsigned_abs() / STICKY_MS).wrapping_add(coordinator.map_or(0, |quorum| quorum.0));
-    let mut topics = Vec::new();
-    let mut routes = Vec::new();
-    for name in &call.topics {
-        let topic = routing::resolve(&image, &named(name, 0))?.topic;
-        let keyless = client.publishing().keyless_partition(&topic, turn as u32);
-        routes.push(Route {
-            keyless: groups::TopicPartition::new(topic.id, PartitionId(keyless)),
-            partition_count: topic.partitions.len() as u32,
-        });
-        topics.push(topic);
-    }
-    Layout::new(call).plan(&topics, &routes)
-}
-
 /// Finishes a call that has begun below level 16; `None`: its coordinator does not have the key, and will not accept it.
 pub(super) async fn resume(
     client: &BrokerSession,
@@ -116,6 +91,23 @@ impl Drop for Settling {
 impl<'call> Run<'call> {
     pub(super) fn new(client: &'call BrokerSession, call: &'call KeyedProduce) -> Run<'call> {
         Run { client, call, layout: Layout::new(call), high_watermarks: BTreeMap::new(), queued_bytes: 0 }
+    }
+
+    /// The plan that holds if this is the first attempt. `turn` selects the partition of each topic's keyless records.
+    pub(super) fn plan(&mut self, turn: u32) -> Result<Plan, Error> {
+        let image = self.client.node().images.current();
+        let mut topics = Vec::new();
+        let mut routes = Vec::new();
+        for name in &self.call.topics {
+            let topic = routing::resolve(&image, &named(name, 0))?.topic;
+            let keyless = self.client.publishing().keyless_partition(&topic, turn);
+            routes.push(Route {
+                keyless: groups::TopicPartition::new(topic.id, PartitionId(keyless)),
+                partition_count: topic.partitions.len() as u32,
+            });
+            topics.push(topic);
+        }
+        self.layout.plan(&topics, &routes)
     }
 
     /// Stores the call by itself. See [`Call::plan`].

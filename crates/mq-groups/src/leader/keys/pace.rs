@@ -34,7 +34,8 @@ impl Pace {
     ) -> Result<(), Error> {
         draft.check_may_grow()?;
 
-        let (user, now_ms) = (&call.user, call.claimed_at_ms);
+        let user = &call.user;
+        let now_ms = call.claimed_at_ms;
         let open_bytes = key_bytes(call) + members.iter().map(key_bytes).sum::<usize>();
         let held_bytes = draft.state.keys.held_by(user);
         let free_bytes = draft.options.key_bytes_max.saturating_sub(draft.state.keys.size_bytes());

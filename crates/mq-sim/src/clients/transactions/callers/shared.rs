@@ -50,11 +50,17 @@ impl Callers {
 
     fn begin_shared(&mut self, serials: &[Serial], topic: &Topic, now_us: u64) {
         let partition_count = self.random.between(1..=PARTITIONS_COUNT.into()) as u32;
-        let (mut members, mut claimed) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut claimed = Vec::new();
         for &serial in serials {
             let plan = self.judge.begin_attempt(serial).content.plan(topic, partition_count);
-            let (key, digest) = (self.judge.key(serial), serial as u64);
-            claimed.push(KeyedCall { key, digest, plan: plan.clone(), ..KeyedCall::default() });
+            let key = self.judge.key(serial);
+            claimed.push(KeyedCall {
+                key,
+                digest: serial as u64,
+                plan: plan.clone(),
+                ..KeyedCall::default()
+            });
             members.push(Member { serial, plan });
         }
 
