@@ -17,6 +17,7 @@ use mq_node::{Node, RETRY_SOON_MS};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How often the leader of a coordinator looks for transactions that are overdue.
@@ -127,6 +128,28 @@ impl Transactions {
 
     /// Takes the marker of a decided transaction to its partitions and groups.
     pub(crate) async fn finish(&self, caller: &Caller, ending: &Ending) -> Result<(), Error> {
+        self.run_finisher(caller, ending, None).await
+    }
+
+    /// Finishes a transaction in the background, and waits only for its markers. The coordinator's last entry changes nothing
+    /// that a client can read, so a response need not wait for that sync.
+    pub(crate) async fn write_markers(self: Arc<Self>, caller: Caller, ending: Ending) {
+        let (until_marked, marked) = oneshot::channel();
+        tokio::spawn(async move {
+            if let Err(error) = self.run_finisher(&caller, &ending, Some(until_marked)).await {
+                tracing::debug!(id = ending.id, %error, "could not end a transaction yet");
+            }
+        });
+        _ = marked.await;
+    }
+
+    /// Drops `until_marked` when all markers are answered.
+    async fn run_finisher(
+        &self,
+        caller: &Caller,
+        ending: &Ending,
+        mut until_marked: Option<oneshot::Sender<()>>,
+    ) -> Result<(), Error> {
         let send = |request| async move {
             match request {
                 finisher::Request::Mark(quorum, marker) => {
@@ -145,6 +168,7 @@ impl Transactions {
                 return finisher.outcome();
             };
             finisher.answered(outcome);
+            until_marked.take_if(|_| finisher.are_markers_answered());
         }
     }
 }

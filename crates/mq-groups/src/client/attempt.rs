@@ -364,6 +364,11 @@ impl Attempt {
         }
     }
 
+    /// Whether the call is committed, so that the [`Step::Finish`] under way is followed by its offsets, whatever its outcome.
+    pub fn is_stored(&self) -> bool {
+        matches!(self.after_finish, Some(Step::Respond(Ok(_))))
+    }
+
     /// Takes the outcome of [`Step::Finish`]. A decision holds even if markers are missing.
     pub fn finished(&mut self, outcome: Result<(), Error>) -> Step {
         self.last_request = None;

@@ -67,6 +67,11 @@ impl Finisher {
         }
     }
 
+    /// Whether every marker has its outcome, so that at most the coordinator's entry is left.
+    pub fn are_markers_answered(&self) -> bool {
+        self.answered_count >= self.markers_count()
+    }
+
     /// Ends the attempt, when it is over or has taken [`ATTEMPT_MS_MAX`].
     ///
     /// # Errors

@@ -150,6 +150,10 @@ impl<'call> Run<'call> {
                     attempt.coordinator_replied(parts.coordinators.call_group(caller, *request).await)
                 }
                 Step::Write(writes) => attempt.written(self.write(*writes).await),
+                Step::Finish(ending) if attempt.is_stored() => {
+                    Arc::clone(&parts.transactions).write_markers(caller.clone(), ending).await;
+                    attempt.finished(Ok(()))
+                }
                 Step::Finish(ending) => {
                     attempt.finished(Box::pin(parts.transactions.finish(caller, &ending)).await)
                 }
