@@ -24,6 +24,8 @@ const _: () =
     assert!(size_of::<(Range<Offset>, Status)>() <= 72, "larger runs need a larger part of the memory limit");
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
+/// What a run of dead records counts for besides its reason, in bytes.
+const DEATH_BYTES: u64 = 16;
 /// The bytes that a kept lock counts.
 const KEPT_LOCK_BYTES: u64 = 128;
 
@@ -54,8 +56,10 @@ pub(crate) struct QueueBacklog {
     parked_count: u64,
     dead_count: u64,
     committed_count: u64,
-    /// The reasons of dead records, and the keys of parked ones.
-    extra_bytes: u64,
+    /// The keys of parked records.
+    key_bytes: u64,
+    /// The deaths, of which each run of dead records has one.
+    death_bytes: u64,
 }
 
 impl QueueBacklog {
@@ -108,7 +112,8 @@ impl QueueBacklog {
     /// The backlog's accounted size; see [`RUN_BYTES`]. A snapshot of the backlog is smaller.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.runs_bytes()
-            + self.extra_bytes
+            + self.key_bytes
+            + self.death_bytes
             + self.discards.size_bytes()
             + self.kept_locks.len() as u64 * KEPT_LOCK_BYTES
     }
@@ -121,8 +126,29 @@ impl QueueBacklog {
     pub(crate) fn insert(&mut self, offsets: Range<Offset>, status: Status) {
         if !offsets.is_empty() {
             self.count_in(&offsets, &status, u64::wrapping_add);
-            self.runs.insert(offsets, status);
+            self.replace_runs(offsets, Some(status));
         }
+    }
+
+    /// Gives records a status, or none. Runs may split or merge, and with them their deaths.
+    fn replace_runs(&mut self, offsets: Range<Offset>, status: Option<Status>) {
+        let has_deaths = self.death_bytes > 0 || status.as_ref().is_some_and(|status| status.death.is_some());
+        let affected = Offset(offsets.start.0.saturating_sub(1))..offsets.end + 1;
+        if has_deaths {
+            self.death_bytes -= self.death_bytes_within(affected.clone());
+        }
+        match status {
+            Some(status) => self.runs.insert(offsets, status),
+            None => self.runs.remove(offsets),
+        }
+        if has_deaths {
+            self.death_bytes += self.death_bytes_within(affected);
+        }
+    }
+
+    fn death_bytes_within(&self, offsets: Range<Offset>) -> u64 {
+        let deaths = self.within(offsets).filter_map(|(_, status)| status.death.as_ref());
+        deaths.map(|death| DEATH_BYTES + death.reason.len() as u64).sum()
     }
 
     /// This backlog with only the runs that `other` does not have in exactly the same form, and without locks.
@@ -151,7 +177,7 @@ impl QueueBacklog {
             let found =
                 Vec::from_iter(self.within(offsets.clone()).map(|(run, status)| (run, status.clone())));
             found.iter().for_each(|(run, status)| self.count_in(run, status, u64::wrapping_sub));
-            self.runs.remove(offsets.clone());
+            self.replace_runs(offsets.clone(), None);
         }
         added.runs.into_iter().for_each(|(run, status)| self.insert(run, status));
 
@@ -189,7 +215,7 @@ impl QueueBacklog {
             self.end_locks(offsets.clone());
             match to {
                 Some(to) => self.insert(offsets.clone(), to.clone()),
-                None => self.runs.remove(offsets.clone()),
+                None => self.replace_runs(offsets.clone(), None),
             }
             if let Change::Discard(discard) = change {
                 self.discards.add(*discard, offsets.clone());
@@ -228,9 +254,10 @@ impl QueueBacklog {
             let mut recounted = QueueBacklog::default();
             self.runs.iter().for_each(|(run, status)| recounted.count_in(run, status, u64::wrapping_add));
             let counts = |it: &QueueBacklog| {
-                [it.count, it.parked_count, it.dead_count, it.committed_count, it.extra_bytes]
+                [it.count, it.parked_count, it.dead_count, it.committed_count, it.key_bytes]
             };
             assert_eq!(counts(self), counts(&recounted), "the counts of a backlog are those of its runs");
+            assert_eq!(self.death_bytes, self.death_bytes_within(ALL), "each dead run is counted once");
 
             for offset in self.kept_locks.keys().take(RECOUNTED_MAX_COUNT) {
                 assert!(
@@ -245,13 +272,12 @@ impl QueueBacklog {
         let count = offsets.end - offsets.start;
         self.count = add(self.count, count);
         self.committed_count = add(self.committed_count, if status.is_committed { count } else { 0 });
-        if let Some(death) = &status.death {
+        if status.death.is_some() {
             self.dead_count = add(self.dead_count, count);
-            self.extra_bytes = add(self.extra_bytes, count.wrapping_mul(death.reason.len() as u64));
         } else if status.due_ms.is_some() {
             self.parked_count = add(self.parked_count, count);
-            self.extra_bytes =
-                add(self.extra_bytes, if status.key == 0 { 0 } else { count.wrapping_mul(KEY_BYTES) });
+            self.key_bytes =
+                add(self.key_bytes, if status.key == 0 { 0 } else { count.wrapping_mul(KEY_BYTES) });
         }
     }
 }

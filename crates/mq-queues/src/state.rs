@@ -20,6 +20,11 @@ use rangemap::{RangeMap, RangeSet};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+/// The number of the field `backlogs` in the stored state.
+const BACKLOGS_TAG: u32 = 20;
+/// How many runs are encoded at a time.
+const ENCODED_RUNS_COUNT: usize = 256;
+
 /// What an entry has changed, by the id of the queue.
 pub type Transitions = BTreeMap<u64, Vec<Transition>>;
 
@@ -293,32 +298,22 @@ impl QueueState {
     /// The bytes to append to those of the producer table, which covers the same entries. Both are Protobuf messages
     /// with different fields, so each decoder skips the other's. A partition without queues adds nothing.
     pub fn encode(&self) -> Vec<u8> {
-        let backlogs = self.backlogs.iter().map(|(queue, backlog)| {
-            let runs = backlog.within(ALL);
-            let runs =
-                runs.filter(|(_, it)| it.due_ms.is_none() || !mq_types::planted!("snapshot_without_parked"));
-            let runs = runs.map(|(run, status)| RunWire { status: Some(status.clone()), ..run_of(&run) });
-            BacklogWire {
-                queue: *queue,
-                runs: runs.collect(),
-                delivery_bound: backlog.delivery_bound.0,
-                had_subscriber: backlog.had_subscriber,
-                trimmed_count: backlog.trimmed_count,
-                ttls: backlog.ttls.encode(),
-                discards: backlog.discards.encode(usize::MAX),
-                kept_locks: backlog.kept_locks.values().copied().collect(),
-            }
-        });
+        let mut bytes = Vec::new();
+        for (queue, backlog) in &self.backlogs {
+            prost::encoding::bytes::encode(BACKLOGS_TAG, &encode_backlog(*queue, backlog), &mut bytes);
+        }
+
         let copies = self.copies.iter().map(|(run, distance)| RunWire { distance: *distance, ..run_of(run) });
         let recalled = self.recalled.iter().filter(|_| !mq_types::planted!("snapshot_without_recalls"));
         let wire = StateWire {
             recalled: recalled.map(run_of).collect(),
-            backlogs: backlogs.collect(),
+            backlogs: Vec::new(),
             copies: copies.collect(),
             announced: self.announced.clone(),
             has_missed_entries: self.has_missed_entries,
         };
-        wire.encode_to_vec()
+        bytes.extend(wire.encode_to_vec());
+        bytes
     }
 
     /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
@@ -419,6 +414,37 @@ impl QueueState {
     pub fn recount(&self) {
         self.backlogs.values().for_each(|backlog| backlog.assert_counts(Check::Recount));
     }
+}
+
+/// Concatenated Protobuf messages decode as one. So the runs are copied and encoded a few at a time, and not all at once, which
+/// would take more memory than the backlog itself.
+fn encode_backlog(queue: u64, backlog: &QueueBacklog) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(backlog.size_bytes() as usize);
+    bytes.extend(BacklogWire { queue, ..BacklogWire::default() }.encode_to_vec());
+
+    let mut runs = backlog
+        .within(ALL)
+        .filter(|(_, status)| status.due_ms.is_none() || !mq_types::planted!("snapshot_without_parked"))
+        .map(|(run, status)| RunWire { status: Some(status.clone()), ..run_of(&run) })
+        .peekable();
+    let mut part = BacklogWire::default();
+    while runs.peek().is_some() {
+        part.runs.clear();
+        part.runs.extend(runs.by_ref().take(ENCODED_RUNS_COUNT));
+        part.encode_raw(&mut bytes);
+    }
+
+    let rest = BacklogWire {
+        delivery_bound: backlog.delivery_bound.0,
+        had_subscriber: backlog.had_subscriber,
+        trimmed_count: backlog.trimmed_count,
+        ttls: backlog.ttls.encode(),
+        discards: backlog.discards.encode(usize::MAX),
+        kept_locks: backlog.kept_locks.values().copied().collect(),
+        ..BacklogWire::default()
+    };
+    bytes.extend(rest.encode_to_vec());
+    bytes
 }
 
 fn run_of(run: &Range<Offset>) -> RunWire {
