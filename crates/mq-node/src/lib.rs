@@ -54,7 +54,8 @@ pub use options::{CompactionOptions, FatalError, FatalHook, Limits, Options, Sta
 pub use partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
 pub use peers::{PeerStatus, Peers};
 pub use reads::follower::near_follower;
-pub use reads::records::{RecordReader, detached};
+pub use reads::record_cache::detached;
+pub use reads::records::RecordReader;
 pub use reads::timestamp_index;
 pub use reads::unsent_records::{FetchedRecords, UnsentRecords, record_bytes};
 pub use refusals::{NO_LEADER, RETRY_PAUSE, RETRY_SOON_MS, jittered};

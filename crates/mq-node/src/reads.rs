@@ -13,6 +13,7 @@ pub(crate) mod scans;
 pub(crate) mod threads;
 pub mod timestamp_index;
 pub(crate) mod unsent_records;
+mod upcoming;
 
 use crate::forward::{Caller, calls};
 use crate::node::Node;

@@ -31,6 +31,8 @@ use tokio::time::sleep;
 
 /// The pause before records are given back that could not be read, and before a pull that has failed is repeated.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+/// Deliveries that are so many offsets apart are read together.
+const NEAR_OFFSETS_MAX: u64 = 16;
 /// How much is read to find the end of a gap. One padding batch spans up to two billion offsets.
 const GAP_READ_BYTES: usize = 64 << 10;
 
@@ -318,7 +320,7 @@ impl QueueCalls<'_> {
             let read = if has_failed {
                 Ok(None)
             } else {
-                reader.read(delivery.location, locked.deliveries.len() - at).await
+                reader.read(delivery.location, near_count(&locked.deliveries[at..])).await
             };
             has_failed |= read.is_err();
             match self.client.count_if_error(read) {
@@ -445,6 +447,14 @@ impl QueueCalls<'_> {
             ..Configure::default()
         };
         self.change_queues(&queue.group, QueueAction::Configure(configure)).await
+    }
+}
+
+/// How many deliveries are worth reading with the first one. The records of scattered ones lie in other batches.
+fn near_count(deliveries: &[Delivery]) -> usize {
+    match deliveries {
+        [first, next, ..] if next.location.abs_diff(first.location) <= NEAR_OFFSETS_MAX => deliveries.len(),
+        _ => 1,
     }
 }
 

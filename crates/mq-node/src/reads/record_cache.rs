@@ -1,7 +1,9 @@
 //! Decoded records of queues. A scan puts them here, and the consumers among which they are dealt find them, so a batch
 //! is read and decompressed once.
 
+use crate::clock::wall_ms;
 use crate::memory::{Cache, CacheEntries, MemoryPool};
+use crate::reads::upcoming::{OVERDUE_MS_MAX, Upcoming, due_ms};
 use bytes::Bytes;
 use mq_model::api::Error;
 use mq_model::image::Image;
@@ -11,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The size of the cache while the pool has room for it.
+/// The size of each of the two caches while the pool has room for it.
 const CACHE_BYTES_MAX: usize = 64 << 20;
 /// How large the decoded records of one span may be besides their bytes. Tiny records grow twentyfold.
 const DECODED_BYTES_MAX: usize = 4 << 20;
@@ -87,6 +89,19 @@ impl Span {
         Ok(span)
     }
 
+    /// A span with a copy of one record.
+    fn of_record(record: Record, appended_at_ms: Option<i64>) -> Span {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let header_bytes = |header: &RecordHeader| 2 * size_of::<RecordHeader>() + length(&header.value);
+        let headers_bytes: usize = record.headers.iter().map(header_bytes).sum();
+        Span {
+            offsets: record.offset.0..record.offset.0 + 1,
+            size_bytes: SPAN_OVERHEAD_BYTES + length(&record.key) + length(&record.value) + headers_bytes,
+            records: vec![detached(record)],
+            appended_at_ms: Vec::from_iter(appended_at_ms),
+        }
+    }
+
     /// Whether it is known when each record was appended.
     pub(crate) fn has_times(&self) -> bool {
         self.appended_at_ms.len() == self.records.len()
@@ -107,8 +122,20 @@ impl Span {
     }
 }
 
+/// A record with bytes of its own. Records that are far apart would each keep their whole batch in memory.
+pub fn detached(mut record: Record) -> Record {
+    let values = record.headers.iter_mut().map(|header| &mut header.value);
+    for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
+        *bytes = bytes.to_vec().into();
+    }
+    record
+}
+
 /// The cache of one broker.
-pub(crate) struct RecordCache(Arc<Cache<Spans>>);
+pub(crate) struct RecordCache {
+    spans: Arc<Cache<Spans>>,
+    upcoming: Arc<Cache<Upcoming>>,
+}
 
 #[derive(Default)]
 struct Spans {
@@ -141,15 +168,66 @@ impl CacheEntries for Spans {
 
 impl RecordCache {
     pub(crate) fn new(memory: &MemoryPool) -> RecordCache {
-        RecordCache(memory.cache(CACHE_BYTES_MAX))
+        RecordCache { spans: memory.cache(CACHE_BYTES_MAX), upcoming: memory.cache(CACHE_BYTES_MAX) }
     }
 
     /// A span that covers this offset.
     pub(crate) fn get(&self, quorum: QuorumId, offset: u64) -> Option<Arc<Span>> {
-        self.0.read(|spans| {
+        self.spans.read(|spans| {
             let (_, span) = spans.by_start.range((quorum, 0)..=(quorum, offset)).next_back()?;
             span.offsets.contains(&offset).then(|| Arc::clone(span))
         })
+    }
+
+    /// A span with only this delayed record.
+    pub(crate) fn get_upcoming(&self, quorum: QuorumId, offset: u64) -> Option<Arc<Span>> {
+        self.upcoming.read(|upcoming| upcoming.get(quorum, offset).cloned())
+    }
+
+    /// Decodes and keeps what was read at these offsets. See [`Span::decode`].
+    pub(crate) fn decode(
+        &self,
+        quorum: QuorumId,
+        offsets: Range<u64>,
+        batches: &[Batch],
+        appended_at_ms: &[i64],
+        decompressed_bytes_max: usize,
+    ) -> Result<Arc<Span>, Error> {
+        let span =
+            self.insert(quorum, Span::decode(offsets, batches, appended_at_ms, decompressed_bytes_max)?);
+
+        // A delayed record that is due is read out of order, and so will the others of its batch be.
+        let now_ms = wall_ms();
+        if let Some(first) = span.records.first()
+            && due_ms(first).is_some_and(|due_ms| due_ms <= now_ms)
+            && let Some(batch) = batches.first().filter(|batch| batch.base_offset() <= first.offset)
+            && !batch.attributes().is_control()
+            && let Ok(records) = batch.records(decompressed_bytes_max)
+        {
+            self.keep_upcoming(
+                quorum,
+                records.map_while(Result::ok),
+                appended_at_ms.first().copied(),
+                now_ms,
+            );
+        }
+        Ok(span)
+    }
+
+    fn keep_upcoming(
+        &self,
+        quorum: QuorumId,
+        records: impl Iterator<Item = Record>,
+        appended_at_ms: Option<i64>,
+        now_ms: i64,
+    ) {
+        for record in records {
+            let Some(due_ms) = due_ms(&record).filter(|due_ms| *due_ms >= now_ms - OVERDUE_MS_MAX) else {
+                continue;
+            };
+            let span = Span::of_record(record, appended_at_ms);
+            self.upcoming.update(|upcoming| upcoming.insert(quorum, due_ms, span));
+        }
     }
 
     /// Forgets the records of topics that were purged since `old`, and of logs that were cut: new records get their offsets.
@@ -163,16 +241,17 @@ impl RecordCache {
     }
 
     fn retain(&self, is_kept: impl Fn(QuorumId) -> bool) {
-        self.0.update(|spans| {
+        self.upcoming.update(|upcoming| upcoming.retain(&is_kept));
+        self.spans.update(|spans| {
             spans.by_start.retain(|(quorum, _), _| is_kept(*quorum));
             spans.by_age.retain(|(quorum, _)| is_kept(*quorum));
             spans.size_bytes = spans.by_age.iter().map(|(_, span)| span.size_bytes).sum();
         });
     }
 
-    pub(crate) fn insert(&self, quorum: QuorumId, span: Span) -> Arc<Span> {
+    fn insert(&self, quorum: QuorumId, span: Span) -> Arc<Span> {
         let span = Arc::new(span);
-        self.0.update(|spans| {
+        self.spans.update(|spans| {
             // A shorter span within the new one would hide the rest of it.
             spans
                 .by_start
@@ -216,6 +295,6 @@ mod tests {
         cache.retain(|quorum| quorum == QuorumId(2));
         assert_eq!(Arc::strong_count(&purged), 1);
         assert!(cache.get(QuorumId(2), 0).is_some());
-        assert_eq!(cache.0.read(Spans::size_bytes), SPAN_OVERHEAD_BYTES);
+        assert_eq!(cache.spans.read(Spans::size_bytes), SPAN_OVERHEAD_BYTES);
     }
 }

@@ -3,7 +3,7 @@
 use crate::forward::{Caller, is_not_leading};
 use crate::node::Node;
 use crate::partition::ResolvedPartition;
-use crate::reads::record_cache::Span;
+use crate::reads::record_cache::{Span, detached};
 use crate::reads::scans::read_bytes;
 use crate::refusals::{RETRY_PAUSE, RETRY_SOON_MS, jittered};
 use mq_model::api::{Error, Isolation};
@@ -40,7 +40,10 @@ impl RecordReader<'_> {
         let (cache, quorum) = (&self.node.scans.cache, self.partition.quorum);
         let span = self.span.take().filter(|span| span.offsets.contains(&location));
         let is_new = span.is_none();
-        let span = match span.or_else(|| cache.get(quorum, location)) {
+        let span = match span
+            .or_else(|| cache.get(quorum, location))
+            .or_else(|| cache.get_upcoming(quorum, location))
+        {
             Some(span) => span,
             None => Box::pin(self.read_span(location, wanted_count)).await?,
         };
@@ -84,16 +87,6 @@ impl RecordReader<'_> {
             return Err(Error::OffsetNotAvailable { asked: Offset(location), retry_after_ms: RETRY_SOON_MS });
         }
         let bytes_max = self.node.limits.decompressed_bytes_max;
-        let span = Span::decode(location..fetched.next_offset.0, &fetched.batches, &[], bytes_max)?;
-        Ok(scans.cache.insert(quorum, span))
+        scans.cache.decode(quorum, location..fetched.next_offset.0, &fetched.batches, &[], bytes_max)
     }
-}
-
-/// A record with bytes of its own. Records that are far apart would each keep their whole batch in memory.
-pub fn detached(mut record: Record) -> Record {
-    let values = record.headers.iter_mut().map(|header| &mut header.value);
-    for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
-        *bytes = bytes.to_vec().into();
-    }
-    record
 }

@@ -65,12 +65,12 @@ impl ScanReader {
         let (mut results, mut small) = (Vec::new(), Vec::new());
         let mut left_bytes = INLINE_BYTES_MAX;
         for scan in scans {
-            let is_small = scan.locations.end - scan.locations.start <= SMALL_SCAN_RECORDS_MAX_COUNT;
-            if scan.filter.is_some() {
-                self.spawn_scans(vec![scan], inbox, runtime);
-            } else if let Some(span) = self.cached(&scan).or_else(|| self.read_tail(&scan, &mut left_bytes)) {
+            let is_inline = scan.filter.is_none();
+            if is_inline
+                && let Some(span) = self.cached(&scan).or_else(|| self.read_tail(&scan, &mut left_bytes))
+            {
                 results.push(scanned(scan, Ok(span)));
-            } else if is_small {
+            } else if is_small(&scan) {
                 small.push(scan);
             } else {
                 self.spawn_scans(vec![scan], inbox, runtime);
@@ -99,7 +99,12 @@ impl ScanReader {
     }
 
     fn cached(&self, scan: &Scan) -> Option<Arc<Span>> {
-        self.cache.get(scan.quorum, scan.locations.start.0).filter(|span| span.has_times())
+        let from = scan.locations.start.0;
+        let span = self.cache.get(scan.quorum, from).filter(|span| span.has_times());
+        if span.is_some() || !is_small(scan) {
+            return span;
+        }
+        self.cache.get_upcoming(scan.quorum, from).filter(|span| span.has_times())
     }
 
     /// Carries out scans one after the other on a thread that may block, and gives the shard their results together.
@@ -206,9 +211,12 @@ impl ScanReader {
 
     fn decode(&self, quorum: QuorumId, from: Offset, read: &ReadBatches) -> Result<Arc<Span>, Error> {
         let bytes_max = self.router.local.replicas.limits.decompressed_bytes_max;
-        let span = Span::decode(from.0..read.next_offset.0, &read.batches, &read.appended_at_ms, bytes_max)?;
-        Ok(self.cache.insert(quorum, span))
+        self.cache.decode(quorum, from.0..read.next_offset.0, &read.batches, &read.appended_at_ms, bytes_max)
     }
+}
+
+fn is_small(scan: &Scan) -> bool {
+    scan.locations.end - scan.locations.start <= SMALL_SCAN_RECORDS_MAX_COUNT
 }
 
 fn scanned(scan: Scan, span: Result<Arc<Span>, Error>) -> Input {
