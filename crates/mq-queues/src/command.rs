@@ -10,6 +10,10 @@ use std::ops::Range;
 pub(crate) struct CommandsBuilder(BTreeMap<(u64, Change), Vec<Range<Offset>>>);
 
 impl CommandsBuilder {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Proposes a change that names no records.
     pub(crate) fn add_for_queue(&mut self, queue: u64, change: Change) {
         self.add(queue, change, Range::default());

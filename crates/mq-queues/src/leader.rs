@@ -23,16 +23,18 @@ mod lookahead;
 mod losses;
 mod obstacles;
 mod pulls;
-mod purges;
 mod queue;
 mod retries;
 mod scans;
 mod signatures;
+mod surplus;
+mod sweeps;
 pub(crate) mod taken;
 mod tally;
 mod wait_clock;
 mod waiting_pulls;
 mod wishes;
+mod woken;
 
 use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
@@ -47,10 +49,10 @@ use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::invariants::Check;
 use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary, TtlChange};
 use mq_types::{BrokerId, Index, Offset, Term};
-use purges::WaitingPurges;
 use queue::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use sweeps::{SweepKind, Sweeps};
 
 /// How often the shell is told how the queues stand, in ms.
 const SUMMARY_INTERVAL_MS: u64 = 500;
@@ -75,10 +77,8 @@ pub struct Leader {
     unopened: Vec<(QueueOfTopic, Offset)>,
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
     opening: Option<Index>,
-    /// The newest redrive that is not applied yet. The discarded records that it brings back must stay in the log.
-    redriving: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
-    purges: WaitingPurges,
+    sweeps: Sweeps,
     /// The recalls that are not applied yet, each with its entry.
     recalling: BTreeMap<Offset, Index>,
     scanned: Vec<(Scan, Result<Scanned, String>)>,
@@ -101,7 +101,7 @@ impl Leader {
     /// Whether no request waits for a reply, and no lock for an entry.
     pub fn is_quiet(&self) -> bool {
         let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
-        let has_requests = !self.postponed.is_empty() || !self.purges.is_empty() || !self.answers.is_empty();
+        let has_requests = !self.postponed.is_empty() || !self.sweeps.is_empty() || !self.answers.is_empty();
         !has_requests && !has_pulls && self.deferred.is_empty()
     }
 
@@ -117,7 +117,7 @@ impl Leader {
 
     /// Whether a queue is about to begin at, or return to, an offset that must stay in the log.
     pub fn is_restarting(&self) -> bool {
-        self.opening.is_some() || self.redriving.is_some()
+        self.opening.is_some() || self.sweeps.is_redriving()
     }
 
     /// Whether the leader has looked at this state of the topic.
@@ -127,7 +127,7 @@ impl Leader {
 
     /// When the leader has something to do although nothing has come.
     pub fn alarm(&self, topic: Listing<'_>) -> Alarm {
-        if !self.has_followed(topic) || !self.purges.is_empty() || !self.deferred.is_empty() {
+        if !self.has_followed(topic) || !self.sweeps.is_empty() || !self.deferred.is_empty() {
             return Alarm::NOW;
         }
         let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
@@ -188,7 +188,7 @@ impl Leader {
         if self.opening.take_if(|opening| *opening <= index).is_some() {
             self.listed = None;
         }
-        self.redriving.take_if(|entry| *entry <= index);
+        self.sweeps.applied(index);
         self.recalling.retain(|_, entry| index < *entry);
         let restarts = commands.commands.iter().filter(|it| matches!(it.change, Some(Change::Restart(_))));
         let restarted = BTreeSet::from_iter(restarts.map(|command| command.queue));
@@ -204,6 +204,11 @@ impl Leader {
     /// How many records are locked, or wait for a command.
     pub fn taken_count(&self) -> usize {
         self.queues.values().map(|queue| queue.taken.len()).sum()
+    }
+
+    /// The memory of the offsets that wait behind stuck keys.
+    pub fn surplus_bytes(&self) -> usize {
+        self.queues.values().map(|queue| queue.lookahead.surplus_bytes()).sum()
     }
 
     /// How many records the queues have scanned ahead or set aside.
@@ -242,10 +247,19 @@ impl Leader {
             }
         }
         for queue in self.queues.values_mut() {
+            // No record is delivered between two steps of a purge.
+            let mut finished = if self.sweeps.has_begun(queue.id) {
+                self.sweeps.advance(queue, context)
+            } else {
+                Vec::new()
+            };
             queue.run(context);
-            while let Some((id, reply)) = self.purges.finish_next(queue, context) {
-                answers.push(Answer { id, reply, is_repeatable: false });
-            }
+            finished.extend(self.sweeps.advance(queue, context));
+            answers.extend(finished.into_iter().map(|(id, reply)| Answer {
+                id,
+                reply,
+                is_repeatable: false,
+            }));
         }
         let commands =
             self.deferred.pass(std::mem::take(&mut context.commands).finish(), !answers.is_empty());
@@ -276,7 +290,7 @@ impl Leader {
             self.queues.extract_if(.., |id, _| !is_listed(id) || !context.state.backlogs.contains_key(id))
         {
             let error = Error::UnknownQueue { group: queue.name.clone(), topic: topic.name.clone() };
-            self.purges.refuse(queue.id, &error, context.outputs);
+            self.sweeps.refuse(queue.id, &error, context.outputs);
             queue.abandon(&error, context.outputs);
         }
         // A queue's id is above the revisions of all images that are older than the queue.
@@ -350,11 +364,16 @@ impl Leader {
             Operation::ReleaseLocks(which) => {
                 return Ok(Some(Reply::Changed(queue.release_locks(&which.offsets, context))));
             }
-            Operation::Redrive(which) => {
-                self.redriving = Some(context.entry);
-                return Ok(Some(Reply::Changed(queue.redrive(which.offsets, context))));
+            Operation::Redrive(which) if which.offsets.is_empty() => {
+                return Ok(self.sweeps.begin(id, queue, SweepKind::Redrive, context));
             }
-            Operation::Purge(only_dead) => return Ok(self.purges.begin(id, queue, only_dead, context)),
+            Operation::Redrive(which) => {
+                self.sweeps.note_redrive(context.entry);
+                return Ok(Some(Reply::Changed(queue.redrive_named(which.offsets, context))));
+            }
+            Operation::Purge(only_dead) => {
+                return Ok(self.sweeps.begin(id, queue, SweepKind::Purge { only_dead }, context));
+            }
             Operation::Restart(from) => {
                 queue.restart(Offset(from), context)?;
                 self.opening = Some(context.entry);
@@ -406,7 +425,7 @@ impl Leader {
         }
         self.postponed.into_iter().for_each(|(id, _)| outputs.push(Output::Reply(id, Err(refusal.clone()))));
         for queue in self.queues.into_values() {
-            self.purges.refuse(queue.id, refusal, outputs);
+            self.sweeps.refuse(queue.id, refusal, outputs);
             queue.abandon(refusal, outputs);
         }
     }

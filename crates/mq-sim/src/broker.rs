@@ -271,7 +271,10 @@ impl Broker {
             groups: self.config.groups.of_engine,
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
             queue_state_bytes_max: 64 << 20,
-            queue_lookahead_records_max: 4_096,
+            queue_lookahead_records_max: self
+                .config
+                .jobs
+                .map_or(4_096, |options| options.lookahead_records_max),
             // Under pressure, each partition gets the least share.
             state_limits: mq_model::pressure::StateLimits { bytes: Default::default(), total_bytes: 0 },
             delivery_bound_ahead_count: self.config.jobs.map_or(1, |options| options.bound_ahead_count),

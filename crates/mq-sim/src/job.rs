@@ -26,6 +26,8 @@ pub(crate) const HOLD_MS: u32 = 30_000;
 pub(crate) struct JobOptions {
     pub(crate) queues: [QueueOptions; 2],
     pub(crate) bound_ahead_count: u64,
+    /// A short look-ahead lets a few jobs meet the rules for a stuck key's surplus, groups of due jobs and steps of sweeps.
+    pub(crate) lookahead_records_max: usize,
     /// Whether the topic has `cleanup.policy=acked`, unless it is compacted.
     pub(crate) deletes_acked: bool,
     /// The built-in `retention.ms` if the topic has `cleanup.policy=delete`. Many jobs outlast it.
@@ -102,6 +104,7 @@ impl JobOptions {
         let mut options = JobOptions {
             queues: [true, false].map(queue),
             bound_ahead_count: random.scaled(1..=31),
+            lookahead_records_max: 4_096,
             deletes_acked: !random.one_in(4),
             short_retention_ms: random.scaled(500..=5_000).cast_signed(),
             has_purges: random.one_in(3),
@@ -153,6 +156,9 @@ impl JobOptions {
             }
         }
         options.has_sessions = random.one_in(3);
+        if random.one_in(3) {
+            options.lookahead_records_max = 2;
+        }
         options
     }
 

@@ -22,7 +22,7 @@
 //! | Q18 | A worker that has given a job back gets no other while it still has the lock. |
 //! | Q19 | A job is given up only when its own failures reach the limit, or after four further attempts. |
 //! | Q20 | A queue's time to live does not apply to the jobs that were stored before it was set. |
-//! | Q21 | A broker withholds jobs from a worker for at most 2 s in 30 s. No worker finds a queue empty whose job has been ready for 2 s. |
+//! | Q21 | A broker withholds jobs from a worker for at most 2 s in 30 s. No worker finds a queue empty whose job has been due, and first of its key, for 2 s. |
 //! | Q22 | No lock outlives its session, which ends one lease after its stream is detached or its leader has changed. |
 //! | Q23 | A session that is resumed in time keeps the jobs that it names, also at a new leader and against its stale streams. |
 //! | Q24 | A lock ends at once if an operator releases it, or a resumed session does not name it. |
@@ -377,7 +377,7 @@ impl QueueJudge {
             }
             (Operation::Peek(peek), Reply::Peeked(peeked)) => {
                 let listed = peeked.items.iter().try_for_each(|item| {
-                    if peek.selection() == Selection::Ready {
+                    if matches!(peek.selection(), Selection::Ready | Selection::Parked) {
                         self.check_wait(queue, item, moment)?;
                     }
                     self.check_lock_ended(queue, item, moment)?;

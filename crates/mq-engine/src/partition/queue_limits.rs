@@ -31,8 +31,9 @@ pub(super) fn queue_state_bytes(state: &QueueState, leader: Option<&Leader>) -> 
         + BACKLOG_FACTOR * state.size_bytes() as usize
         + state.recalled_runs_count() * RECALL_BYTES;
     if let Some(leader) = leader {
-        bytes[StateKind::Deliveries] =
-            leader.taken_count() * LOCK_BYTES + leader.scanned_count() * SCANNED_BYTES;
+        bytes[StateKind::Deliveries] = leader.taken_count() * LOCK_BYTES
+            + leader.scanned_count() * SCANNED_BYTES
+            + leader.surplus_bytes();
     }
     bytes
 }
@@ -70,6 +71,7 @@ impl QueueLimits {
                 (fair_bytes(StateKind::Deliveries) / (LOCK_BYTES + SCANNED_BYTES)).max(LOCKS_MIN_COUNT);
             limits.locks_max_count = limits.locks_max_count.min(share_count);
             limits.scanned_max_count = share_count;
+            limits.surplus_bytes_max = limits.surplus_bytes_max.min(share_count * SCANNED_BYTES);
         }
         limits
     }

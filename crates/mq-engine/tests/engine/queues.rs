@@ -11,6 +11,7 @@ mod headers;
 mod isolation;
 mod kept_locks;
 mod limits;
+mod lookahead;
 mod obstacles;
 mod postponement;
 mod pressure;
@@ -23,6 +24,7 @@ mod sessions;
 mod sizes;
 mod sleep;
 mod stored;
+mod sweeps;
 mod ttl_changes;
 
 use crate::disk::Disk;
@@ -60,7 +62,16 @@ impl Queue {
     }
 
     fn on_topic(of_topic: &[(&str, &str)], configs: &[(&str, &str)]) -> Queue {
-        let options = shell::options(1, 1);
+        Queue::on_broker(shell::options(1, 1), of_topic, configs)
+    }
+
+    /// A queue with a window of 256 records for its keys, groups of four woken records, and steps of 32 runs.
+    fn with_short_lookahead(configs: &[(&str, &str)]) -> Queue {
+        let options = mq_engine::Options { queue_lookahead_records_max: 16, ..shell::options(1, 1) };
+        Queue::on_broker(options, &[], configs)
+    }
+
+    fn on_broker(options: mq_engine::Options, of_topic: &[(&str, &str)], configs: &[(&str, &str)]) -> Queue {
         let mut broker = Broker::start(options, vec![Disk::default()]);
         broker.settle();
         assert_eq!(broker.create_topic("a", 1, of_topic), [QUORUM]);

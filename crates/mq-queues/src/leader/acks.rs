@@ -378,26 +378,33 @@ impl Queue {
         }
     }
 
-    pub(super) fn redrive(&mut self, mut offsets: Vec<u64>, context: &mut TurnContext<'_>) -> u64 {
+    /// Redrives these records, and returns the number of those that were dead or discarded.
+    pub(super) fn redrive_named(&self, mut offsets: Vec<u64>, context: &mut TurnContext<'_>) -> u64 {
         offsets.sort_unstable();
         offsets.dedup();
-        let all = offsets.is_empty().then_some(Offset(0)..context.offsets.end);
-        let named = offsets.into_iter().map(Offset).filter(|offset| *offset < END).map(Offset::alone);
-        let mut count = 0;
-        for run in named.chain(all) {
-            for discarded in context.backlog(self.id).discards.restorable(&run) {
-                count += discarded.end - discarded.start;
-                context.commands.add(self.id, Change::Restore(()), discarded);
-            }
-            count += self.command(Change::Redrive(()), run, context);
-        }
-        count
+        let named = offsets.into_iter().map(Offset).filter(|offset| *offset < END);
+        named.map(|offset| self.redrive(offset.alone(), context)).sum()
     }
 
-    /// Purges the records below `end`, and returns their number.
-    pub(super) fn purge(&mut self, end: Offset, only_dead: bool, context: &mut TurnContext<'_>) -> u64 {
-        let (mut from, mut count) = (Offset(0), 0);
-        for (offset, taken) in self.taken.iter().take_while(|(offset, _)| *offset < end) {
+    pub(super) fn redrive(&self, offsets: Range<Offset>, context: &mut TurnContext<'_>) -> u64 {
+        let mut count = 0;
+        for discarded in context.backlog(self.id).discards.restorable(&offsets) {
+            count += discarded.end - discarded.start;
+            context.commands.add(self.id, Change::Restore(()), discarded);
+        }
+        count + self.command(Change::Redrive(()), offsets, context)
+    }
+
+    /// Purges these records, and returns their number.
+    pub(super) fn purge(
+        &mut self,
+        offsets: Range<Offset>,
+        only_dead: bool,
+        context: &mut TurnContext<'_>,
+    ) -> u64 {
+        let Range { start: mut from, end } = offsets;
+        let mut count = 0;
+        for (offset, taken) in self.taken.within(offsets) {
             match taken.hold {
                 Hold::Changing { outcome: Outcome::Ready { .. }, .. } => continue,
                 // The record may be about to be parked. It is not counted, since most such records are about to end.

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
 const LOCKS_MAX_COUNT: usize = 262_144;
+/// How much memory the records that wait behind stuck keys may take in one queue: about five million consecutive ones.
+const SURPLUS_BYTES_MAX: usize = 64 << 20;
 /// How many runs of recalled records a partition keeps. A queue that begins before them has as many runs.
 pub(super) const RECALLED_RUNS_MAX_COUNT: usize = 500_000;
 /// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
@@ -25,7 +27,8 @@ pub struct Limits {
     pub state_bytes_max: u64,
     /// How far beyond the next record the delivery bound is raised.
     pub delivery_bound_ahead_count: u64,
-    /// How many records a queue with consumers looks ahead, unless it must find other keys.
+    /// How many records a queue with consumers looks ahead, unless it must find other keys. The groups of woken records and the
+    /// steps of sweeps are in proportion.
     pub lookahead_records_max: usize,
     /// The size at which the backlogs are full: `state_bytes_max`, or less while a broker is short of memory.
     pub full_bytes: u64,
@@ -33,6 +36,8 @@ pub struct Limits {
     pub locks_max_count: usize,
     /// How many records any queue may look ahead, and how many it may set aside.
     pub scanned_max_count: usize,
+    /// How much memory a queue may use for the records that wait behind stuck keys.
+    pub surplus_bytes_max: usize,
     /// The refusal of further recalls while a broker is short of memory.
     pub growth_refusal: Option<api::Error>,
 }
@@ -51,6 +56,7 @@ impl Limits {
             full_bytes: state_bytes_max,
             locks_max_count: LOCKS_MAX_COUNT,
             scanned_max_count: usize::MAX,
+            surplus_bytes_max: SURPLUS_BYTES_MAX,
             growth_refusal: None,
         }
     }

@@ -67,7 +67,10 @@ impl Queue {
             let surplus = || {
                 let oldest =
                     self.lookahead.oldest().next().filter(|_| self.is_too_long(self.lookahead.length()));
-                oldest.filter(|head| head.offset < self.lookahead.first_unread(Some(head.priority_level)))
+                let first_surplus = self.lookahead.first_surplus();
+                oldest.filter(|head| {
+                    head.offset < first_surplus.min(self.lookahead.first_unread(Some(head.priority_level)))
+                })
             };
             match expired.map(|head| (head, Cause::Expired)).or_else(|| Some((surplus()?, Cause::Overflow))) {
                 Some((head, cause)) => self.dead_letter(head.offset, cause, "", context),
@@ -93,6 +96,7 @@ impl Queue {
         let is_due = lookahead.oldest().any(|head| head.offset < end && head.known.expires_at_ms < wall_ms)
             || self.is_too_long(lookahead.length().less(lookahead.length_from(end)));
         let is_unknown = lookahead.has_unread_head(end)
+            || (lookahead.has_woken() && !self.is_asked())
             || (self.drops_head() && lookahead.first_uncounted() < end && self.needs_counting(context));
         let is_returning =
             context.applied < self.last_return || self.sorting.iter().any(|(_, offset)| *offset < end);

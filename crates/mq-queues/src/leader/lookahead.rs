@@ -1,17 +1,25 @@
 //! The look-ahead: the ready records of a queue in the order of their delivery.
 //!
 //! Each level of priority has a *band*. A ready record that is not taken is either *unread*, or in its band's *window*
-//! with what a scan has told about it. Nothing is delivered past an unread record: it may have the same key.
+//! with what a scan has told about it. Nothing is delivered past an unread record: it may have the same key. Records that
+//! should hold up no others are kept apart until their turn: those that are `woken`, and the `surplus` of keys.
 
 use super::key_order::KeyOrder;
 use super::tally::{Length, Tally};
-use mq_types::Offset;
+use super::woken::Woken;
+use crate::backlog::{ALL, QueueBacklog};
+use mq_types::{Offset, planted};
 use rangemap::RangeSet;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The most offsets of one scan.
 pub(super) const SCAN_OFFSETS_MAX: u64 = 4_096;
+/// The most runs of unread records that are scanned at a time; fewer while the size of records is unknown.
+const SCANS_MAX_COUNT: u64 = 1_024;
+const FIRST_SCANS_COUNT: u64 = 16;
+/// How many bytes of records these scans should find at most.
+const SCANS_BYTES_MAX: u64 = 8 << 20;
 /// Every band may have so many records in its window, however many bands there are.
 pub(super) const WINDOW_RECORDS_MIN: usize = 64;
 
@@ -42,6 +50,7 @@ struct Band {
     unread: RangeSet<Offset>,
     window: BTreeMap<Offset, Known>,
     size_bytes: u64,
+    woken: Woken,
 }
 
 /// The next record of a band.
@@ -63,6 +72,8 @@ pub(super) struct Lookahead {
     /// How many records all windows have, and the size of their values.
     pub(super) known_count: u64,
     value_bytes: u64,
+    /// A moving average of the sizes of scanned records.
+    mean_bytes: Option<u64>,
 }
 
 impl Band {
@@ -105,9 +116,56 @@ impl Lookahead {
         }
     }
 
+    /// Adds parked records that have become due. They keep their place in the order of their key.
+    pub(super) fn add_woken(&mut self, priority_level: u32, offsets: Range<Offset>, key: u64) {
+        let priority_level = self.band_of(priority_level);
+        self.bands.entry(priority_level).or_default().woken.add(offsets, key);
+    }
+
+    /// Makes the next group of each band's woken records unread. With `paced_count`, the size of a group, the band's other
+    /// records below `end` get their share of the deliveries first.
+    pub(super) fn admit_woken(&mut self, paced_count: Option<u64>, end: Offset) {
+        let is_held_up = self.waits_for_keys();
+        let mut admitted = Vec::new();
+        for (priority_level, band) in &mut self.bands {
+            let has_others = band.first_unread() < end || !(band.window.is_empty() || is_held_up);
+            let group = band.woken.next_group(if has_others { paced_count } else { None });
+            admitted.extend(group.into_iter().map(|run| (*priority_level, run)));
+        }
+
+        for (priority_level, (offsets, key)) in admitted {
+            self.forget_key(key, offsets.clone());
+            self.add_unread(priority_level, offsets);
+        }
+    }
+
+    pub(super) fn has_woken(&self) -> bool {
+        self.bands.values().any(|band| !band.woken.is_empty())
+    }
+
+    fn forget_key(&mut self, key: u64, offsets: Range<Offset>) {
+        if let Some(keys) = self.keys.as_mut().filter(|_| key != 0) {
+            Offset::each(offsets).for_each(|offset| keys.remove(key, offset));
+        }
+    }
+
+    /// Makes those of these records unread that are woken or in the surplus.
+    pub(super) fn recall(&mut self, priority_level: u32, offsets: &Range<Offset>) {
+        let priority_level = self.band_of(priority_level);
+        let woken = self.bands.get_mut(&priority_level).map(|band| band.woken.remove(offsets));
+        for (run, key) in woken.unwrap_or_default() {
+            self.forget_key(key, run.clone());
+            self.add_unread(priority_level, run);
+        }
+        for run in self.keys.as_mut().map(|keys| keys.surplus.remove(offsets)).unwrap_or_default() {
+            self.add_unread(0, run);
+        }
+    }
+
     /// Removes records that are no longer ready at this level.
     pub(super) fn remove(&mut self, priority_level: u32, offsets: Range<Offset>) {
         let priority_level = self.band_of(priority_level);
+        self.recall(priority_level, &offsets);
         self.remove_unread(priority_level, offsets.clone());
         let known =
             self.bands.get(&priority_level).into_iter().flat_map(|band| band.window.range(offsets.clone()));
@@ -116,9 +174,28 @@ impl Lookahead {
         }
     }
 
-    /// Takes a record out of its window, if it is there.
-    pub(super) fn take(&mut self, priority_level: u32, offset: Offset) -> Option<Known> {
+    /// Notes that a ready record is being taken, and takes it out of its window if it is there. Otherwise it stays unread.
+    pub(super) fn withdraw(&mut self, priority_level: u32, offset: Offset) -> Option<Known> {
         let priority_level = self.band_of(priority_level);
+        self.bands.get_mut(&priority_level)?.woken.note_departure();
+        let known = self.take(priority_level, offset);
+        if known.is_none() {
+            self.recall(priority_level, &offset.alone());
+            self.tally.iter_mut().for_each(|tally| tally.take(offset));
+        }
+        known
+    }
+
+    /// Takes a record out of its window and out of the order of its key, if it is in the window.
+    fn take(&mut self, priority_level: u32, offset: Offset) -> Option<Known> {
+        let known = self.leave_window(priority_level, offset)?;
+        if let Some(keys) = &mut self.keys {
+            keys.remove(known.key, offset);
+        }
+        Some(known)
+    }
+
+    fn leave_window(&mut self, priority_level: u32, offset: Offset) -> Option<Known> {
         let band = self.bands.get_mut(&priority_level)?;
         let known = match band.window.first_entry().filter(|first| *first.key() == offset) {
             Some(first) => first.remove(),
@@ -127,9 +204,6 @@ impl Lookahead {
         band.size_bytes -= u64::from(known.size_bytes);
         self.known_count -= 1;
         self.value_bytes -= u64::from(known.value_bytes);
-        if let Some(keys) = &mut self.keys {
-            keys.remove(known.key, offset);
-        }
         Some(known)
     }
 
@@ -137,6 +211,9 @@ impl Lookahead {
     /// the window is full of older ones.
     pub(super) fn put(&mut self, priority_level: u32, offset: Offset, known: Known) -> bool {
         let priority_level = self.band_of(priority_level);
+        let size_bytes = u64::from(known.size_bytes);
+        self.mean_bytes = Some(self.mean_bytes.map_or(size_bytes, |mean| (7 * mean + size_bytes) / 8));
+
         let Depth { records, bytes } = self.depth_of_band();
         let band = self.bands.entry(priority_level).or_default();
         let is_full = band.window.len() >= records || band.size_bytes >= bytes;
@@ -145,7 +222,7 @@ impl Lookahead {
             return false;
         }
         assert!(band.window.insert(offset, known).is_none(), "record {offset} is in its window once");
-        band.size_bytes += u64::from(known.size_bytes);
+        band.size_bytes += size_bytes;
         self.known_count += 1;
         self.value_bytes += u64::from(known.value_bytes);
         if let Some(keys) = &mut self.keys {
@@ -158,14 +235,76 @@ impl Lookahead {
         true
     }
 
+    pub(super) fn surplus_bytes(&self) -> usize {
+        self.keys.as_ref().map_or(0, |keys| keys.surplus.size_bytes())
+    }
+
+    /// Whether [`Lookahead::refill_from_surplus`] may bring a record whose turn it is.
+    pub(super) fn has_surplus_due(&self) -> bool {
+        let first_unread = self.first_unread(None);
+        self.keys.as_ref().is_some_and(|keys| keys.next_to_refill(first_unread).is_some())
+    }
+
+    /// Whether the oldest record of the window waits for a parked one with its key.
+    pub(super) fn waits_for_parked(&self, backlog: &QueueBacklog) -> bool {
+        let before = |head: Head| self.keys.as_ref()?.before(head.known.key, head.offset);
+        let status = self.oldest().find_map(before).and_then(|offset| backlog.status(offset));
+        status.is_some_and(|status| status.due_ms.is_some())
+    }
+
+    pub(super) fn first_surplus(&self) -> Offset {
+        self.keys.as_ref().map_or(Offset::MAX, |keys| keys.surplus.first())
+    }
+
+    /// Whether a record that a scan has found comes after the surplus of its key.
+    pub(super) fn is_behind_surplus(&mut self, key: u64, offset: Offset) -> bool {
+        self.keys.as_mut().is_some_and(|keys| keys.is_behind_surplus(key, offset))
+    }
+
+    /// Moves an unread record to the surplus of its key.
+    pub(super) fn add_to_surplus(&mut self, offset: Offset, known: &Known) {
+        self.keys.as_mut().expect("only keys have a surplus").add_to_surplus(known.key, offset);
+        self.tally.iter_mut().for_each(|tally| tally.count(offset, known.value_bytes));
+        self.bands.entry(0).or_default().unread.remove(offset.alone());
+    }
+
+    /// Makes room in a window whose records all wait for their keys, by moving the newer ones to the surplus. The oldest stay,
+    /// because they are the first to expire or overflow.
+    pub(super) fn shed_surplus(&mut self) {
+        assert!(self.is_held_up_by_keys(), "no record that could be delivered leaves the window");
+        let records = self.depth_of_band().records;
+        if self.bands[&0].window.len() <= records / 2 {
+            return;
+        }
+        while self.bands[&0].window.len() > records / 4 {
+            let newest = self.bands[&0].last_known();
+            let known = self.leave_window(0, newest).expect("the window has this record");
+            self.add_to_surplus(newest, &known);
+        }
+    }
+
+    /// Makes the records of the surplus unread that are needed soon: by their keys, as the oldest of the queue, or for a count.
+    pub(super) fn refill_from_surplus(&mut self) {
+        let is_count_lost = self.tally.as_mut().is_some_and(|tally| std::mem::take(&mut tally.has_forgotten));
+        let first_unread = self.first_unread(None);
+        let count_max = self.depth_of_band().records / 4;
+        let Some(keys) = &mut self.keys else { return };
+        for offset in keys.refill(first_unread, count_max) {
+            self.add_unread(0, offset.alone());
+        }
+
+        let first = self.first_surplus();
+        if is_count_lost {
+            self.recall(0, &ALL);
+        } else if first < self.first_of(0) {
+            self.recall(0, &(first..first + WINDOW_RECORDS_MIN as u64));
+        }
+    }
+
     fn depth_of_band(&self) -> Depth {
         let count = self.bands.len().max(1);
         let Depth { records, bytes } = self.depth;
         Depth { records: (records / count).max(WINDOW_RECORDS_MIN), bytes: (bytes / count as u64).max(1) }
-    }
-
-    pub(super) fn contains(&self, priority_level: u32, offset: Offset) -> bool {
-        self.bands.get(&priority_level).is_some_and(|band| band.window.contains_key(&offset))
     }
 
     /// The oldest record of each window.
@@ -189,6 +328,7 @@ impl Lookahead {
                     return Some(Head { priority_level: *priority_level, offset, known });
                 }
                 _ if band.first_unread() < first.map_or(end, |(offset, _)| offset) => return None,
+                None if !band.woken.is_empty() && end > Offset(0) => return None,
                 _ => {}
             }
         }
@@ -254,7 +394,9 @@ impl Lookahead {
 
     /// Whether a band begins with an unread record below `end`.
     pub(super) fn has_unread_head(&self, end: Offset) -> bool {
-        self.bands.values().any(|band| band.first_unread() < band.first_known().min(end))
+        let is_unread =
+            |band: &Band| band.first_unread().min(self.first_surplus()) < band.first_known().min(end);
+        self.bands.values().any(is_unread)
     }
 
     /// The oldest offset of a band.
@@ -273,9 +415,10 @@ impl Lookahead {
         runs.collect()
     }
 
-    /// The offsets to scan next, all below `end`. With `sorts`, the band of level 0 is read to its end.
-    pub(super) fn wanted(&mut self, end: Offset, sorts: bool) -> Option<Range<Offset>> {
-        self.bands.retain(|_, band| !band.window.is_empty() || !band.unread.is_empty());
+    /// The runs to scan next, ascending and below `end`. With `sorts`, the band of level 0 is read to its end.
+    pub(super) fn wanted(&mut self, end: Offset, sorts: bool) -> Vec<Range<Offset>> {
+        self.bands
+            .retain(|_, band| !(band.window.is_empty() && band.unread.is_empty() && band.woken.is_empty()));
         let Depth { records, bytes } = self.depth_of_band();
         let with_unread = self.bands.iter().filter(|(_, band)| band.first_unread() < end);
         let needs = with_unread.filter_map(|(priority_level, band)| {
@@ -288,20 +431,26 @@ impl Lookahead {
             };
             Some((urgency, *priority_level, band))
         });
-        let (urgency, _, band) =
-            needs.max_by_key(|&(urgency, priority_level, _)| (urgency, priority_level))?;
+        let most_urgent = needs.max_by_key(|&(urgency, priority_level, _)| (urgency, priority_level));
+        let Some((urgency, _, band)) = most_urgent else { return Vec::new() };
+
         let room = if urgency == 1 { usize::MAX } else { records.saturating_sub(band.window.len()) };
-        let (from, mut left) = (band.first_unread(), room.max(WINDOW_RECORDS_MIN) as u64);
-        let (reach, mut until) = (from..end.min(from + SCAN_OFFSETS_MAX), from);
-        for run in band.unread.overlapping(&reach) {
-            let count = left.min(run.end - run.start);
-            until = run.start + count;
+        let mut left = SCAN_OFFSETS_MAX.min(room.max(WINDOW_RECORDS_MIN) as u64);
+        // The shell limits the bytes of each scan, but not those of all together.
+        let bytes_max = bytes.min(SCANS_BYTES_MAX);
+        let mut fitting_count = self.mean_bytes.map_or(FIRST_SCANS_COUNT, |mean| bytes_max / mean.max(1));
+
+        let mut wanted = Vec::new();
+        for run in band.unread.iter().take_while(|run| run.start < end).take(SCANS_MAX_COUNT as usize) {
+            let count = left.min(run.end.min(end) - run.start);
+            wanted.push(run.start..run.start + count);
             left -= count;
-            if left == 0 {
+            fitting_count = fitting_count.saturating_sub(count);
+            if left == 0 || fitting_count == 0 {
                 break;
             }
         }
-        Some(from..until.min(reach.end))
+        wanted
     }
 }
 
@@ -309,6 +458,9 @@ fn first_in_key_order(keys: &mut KeyOrder, window: &BTreeMap<Offset, Known>) -> 
     loop {
         let offset = *keys.candidates.first()?;
         match window.get(&offset).filter(|known| keys.is_turn_of(known.key, offset)) {
+            Some(_) if planted!("stuck_key_blocks_others") && window.range(..offset).next().is_some() => {
+                return None;
+            }
             Some(known) => return Some((offset, *known)),
             None => keys.candidates.pop_first(),
         };

@@ -21,12 +21,13 @@ fn lasting_obstacle(queue: &mut Queue, context: &TurnContext<'_>) -> Option<Stri
     }
 
     let backlog = context.backlog(queue.id);
+    let is_delayed = queue.lookahead.waits_for_keys() && queue.lookahead.waits_for_parked(backlog);
     let ready = queue.lookahead.oldest().map(|head| head.offset).min().unwrap_or(backlog.first());
     let conflict =
         "records are kept for a consumer with a different filter; give all consumers the same filter";
     let found = orphaned(queue)
         .or_else(|| has_filter_conflict.then(|| (backlog.first(), conflict.to_owned())))
-        .or_else(|| Some((ready, withholding(queue, context)?)));
+        .or_else(|| if is_delayed { None } else { Some((ready, withholding(queue, context)?)) });
     let Some((offset, obstacle)) = found else {
         queue.waiting.stop();
         return None;
@@ -71,6 +72,7 @@ fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
     } else if queue.config.has_key_order
         && queue.lookahead.is_held_up_by_keys()
         && queue.is_read_far_enough
+        && queue.is_surplus_full(context)
         && has_unread
     {
         Some(
@@ -116,6 +118,11 @@ fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
         "only one consumer gets records (single.consumer), and it is at its prefetch limit or is being replaced".to_owned()
     } else if queue.consumers.has_credit_above(queue.pulls.iter().next().map_or(0, |first| first.priority)) {
         "they are reserved for a consumer of higher priority, which has room but is reading slowly".to_owned()
+    } else if queue.scans_count > 0 && !queue.pulls.is_empty() {
+        format!(
+            "the leader is reading the records from offset {} on; if this persists, check its disk and object store",
+            queue.lookahead.first_unread(None)
+        )
     } else {
         return None;
     })

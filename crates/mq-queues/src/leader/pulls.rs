@@ -234,9 +234,11 @@ impl Queue {
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.
     fn is_preparing(&self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
         let is_unread = self.lookahead.first_unread(None) < pull.arrival_end && self.scan_pause.is_none();
-        (is_unread
-            && !(self.is_read_far_enough
-                && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2))
+        let is_window_full =
+            self.is_read_far_enough && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2;
+        (is_unread && (!is_window_full || self.may_pass_stuck_keys(context)))
+            || (self.lookahead.has_woken() && self.lookahead.available_count() == 0)
+            || (self.lookahead.has_surplus_due() && self.scan_pause.is_none())
             || self.taken.returning_count > 0
             || self.awaits_counting(pull.arrival_end, context)
             || (context.backlog(self.id).delivery_bound < self.proposed_bound

@@ -43,7 +43,8 @@ struct ParkedRun {
     end: Offset,
 }
 
-/// The records of a key that come after a parked one, and the time at which that is due.
+/// The records of a key that come after a parked one, and the time at which that is due. A leader before 0.16 has parked them
+/// until the same time.
 struct Followers {
     key: u64,
     from: Offset,
@@ -75,8 +76,6 @@ pub(super) struct Queue {
     parked: BTreeSet<ParkedRun>,
     /// The records that wait to be copied to their topic. The backlog may have millions of parked runs between them.
     pub(super) committed: RangeSet<Offset>,
-    /// The followers of records that were just parked, which are to be parked too.
-    newly_parked: Vec<Followers>,
     /// The followers of parked records that have ended early, which need not wait any more.
     newly_ended: Vec<Followers>,
     /// Entries that give records their priorities, each with the lowest of these offsets.
@@ -107,7 +106,10 @@ pub(super) struct Queue {
     pub(super) last_death: Index,
     /// Nothing is delivered until this entry is applied, which changes what comes next.
     pub(super) paused_until: Index,
-    pub(super) is_scanning: bool,
+    /// How many scans are in flight. The next ones are asked for when all have ended.
+    pub(super) scans_count: usize,
+    /// Why the first of these scans to fail has done so.
+    pub(super) scan_problem: Option<String>,
     /// Whether an ack of this turn waits for a scan.
     pub(super) is_key_awaited: bool,
     /// The offsets in which the latest consecutive scans have found no record.
@@ -151,7 +153,6 @@ impl Queue {
             changing: VecDeque::new(),
             parked: BTreeSet::new(),
             committed: RangeSet::new(),
-            newly_parked: Vec::new(),
             newly_ended: Vec::new(),
             sorting: VecDeque::new(),
             consumers: Consumers::default(),
@@ -170,7 +171,8 @@ impl Queue {
             last_return: Index(0),
             last_death: Index(0),
             paused_until: Index(0),
-            is_scanning: false,
+            scans_count: 0,
+            scan_problem: None,
             is_key_awaited: false,
             gap: Range::default(),
             is_read_far_enough: false,
@@ -224,7 +226,6 @@ impl Queue {
             self.taken.known_mut(offset).map(Option::take);
         }
         backlog.within(ALL).for_each(|(offsets, status)| self.index(offsets, status));
-        self.newly_parked.clear();
     }
 
     /// Notes records that have got this status.
@@ -238,7 +239,6 @@ impl Queue {
         let Some(due_ms) = status.due_ms else { return };
         self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
-            self.newly_parked.push(Followers { key: status.key, from: offsets.end, due_ms });
             Offset::each(offsets).for_each(|offset| keys.add(status.key, offset));
         }
     }
@@ -247,7 +247,11 @@ impl Queue {
     pub(super) fn applied(&mut self, backlog: &QueueBacklog, index: Index, transitions: &[Transition]) {
         self.ttl.applied(index);
         for Transition { offsets, from, to } in transitions {
-            if from.is_ready() {
+            let is_woken =
+                from.due_ms.is_some() && !from.is_committed && to.as_ref().is_some_and(Status::is_ready);
+            if is_woken {
+                self.lookahead.add_woken(from.priority_level, offsets.clone(), from.key);
+            } else if from.is_ready() {
                 self.lookahead.remove(from.priority_level, offsets.clone());
                 self.filter.end_aside(offsets.clone(), &mut self.lookahead);
             } else if from.is_committed {
@@ -262,7 +266,9 @@ impl Queue {
             match to {
                 Some(to) => {
                     self.taken.note_status(offsets.clone(), to.is_ready());
-                    self.index(offsets.clone(), to);
+                    if !is_woken {
+                        self.index(offsets.clone(), to);
+                    }
                 }
                 None => self.settled(offsets.clone()),
             }
@@ -321,6 +327,7 @@ impl Queue {
         let mut known = None;
         self.free(offset.alone(), |freed| known = freed.known.filter(|_| keeps_facts));
         let Some(status) = backlog.status(offset) else { return };
+        self.lookahead.recall(status.priority_level, &offset.alone());
         let known = known.filter(|_| status.is_ready() && !self.lacks_priority(status));
         match known.map(|known| known.with(status)) {
             Some(known) if self.lookahead.put(status.priority_level, offset, known) => {
@@ -347,10 +354,7 @@ impl Queue {
             context.locks_left = context.locks_left.saturating_sub(1);
             let status = context.backlog(self.id).status(offset)?;
             is_ready = status.is_ready();
-            let Some(known) = lookahead.take(status.priority_level, offset) else {
-                lookahead.tally.iter_mut().for_each(|tally| tally.take(offset));
-                return None;
-            };
+            let known = lookahead.withdraw(status.priority_level, offset)?;
             lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
             Some(known)
         });
@@ -435,7 +439,6 @@ impl Queue {
         self.expire_locks(context);
         self.keeper.prune_orphans(&self.taken);
         self.wake_due(context);
-        self.park_followers(context);
         self.wake_followers(context);
         if self.consumers.subscribers_count > 0 {
             self.used_at_ms = now_ms;
@@ -452,6 +455,7 @@ impl Queue {
             self.serve_pulls(context);
         }
         self.count_credit(context);
+        self.admit_woken(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
         self.keeper.log(self.id, &self.taken, &self.consumers, context);
@@ -487,18 +491,6 @@ impl Queue {
     pub(super) fn assert_counts(&self, check: Check) {
         self.taken.assert_counts(check);
         self.consumers.assert_counts(&self.taken, check);
-    }
-
-    /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep
-    /// all other keys out.
-    fn park_followers(&mut self, context: &mut TurnContext<'_>) {
-        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_parked) {
-            let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !context.is_full) else { return };
-            let in_window = keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset));
-            for offset in Vec::from_iter(in_window) {
-                self.park(offset, due_ms, key, context);
-            }
-        }
     }
 
     /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.

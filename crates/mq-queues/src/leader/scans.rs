@@ -12,19 +12,56 @@ use std::sync::Arc;
 
 /// How far a queue with consumers looks ahead. The shell still has these records decoded when they are delivered.
 const BUSY_DEPTH_BYTES: u64 = 8 << 20;
-/// How far a queue looks that must find other keys.
-const WIDE_DEPTH: Depth = Depth { records: 65_536, bytes: u64::MAX };
+/// A queue that must find other keys looks so many times as far ahead, whatever the size of its records.
+const WIDE_FACTOR: usize = 16;
+/// A group of woken records is this fraction of the usual look-ahead.
+const WOKEN_GROUP_DIVISOR: u64 = 4;
 /// How far a queue without consumers looks: it only has to see when its oldest records expire.
 const IDLE_DEPTH: Depth = Depth { records: WINDOW_RECORDS_MIN, bytes: 1 << 20 };
 /// The pause after a scan that has failed or stopped, in ms.
 const SCAN_PAUSE_MS: u64 = 500;
 
 impl Queue {
+    fn is_busy(&self) -> bool {
+        self.is_asked() || self.taken.len() > 0
+    }
+
+    /// Lets woken records be scanned. This follows the deliveries of a turn, which these records would hold up.
+    pub(super) fn admit_woken(&mut self, context: &TurnContext<'_>) {
+        if self.scans_count > 0 {
+            return;
+        }
+
+        // A length limit must count all records at once, and a full backlog delivers no new ones.
+        let is_paced = self.is_busy()
+            && !self.has_length_limit()
+            && !self.is_backlog_full(context.backlog(self.id), context);
+        let is_stopped =
+            self.scan_pause.is_some() || self.filter.stopped_at_ms.is_some() || self.is_surplus_full(context);
+        let group_count = (context.limits.lookahead_records_max as u64).div_ceil(WOKEN_GROUP_DIVISOR);
+        self.lookahead.admit_woken(
+            is_paced.then_some(group_count),
+            if is_stopped { Offset(0) } else { context.offsets.end },
+        );
+    }
+
+    pub(super) fn is_surplus_full(&self, context: &TurnContext<'_>) -> bool {
+        self.lookahead.surplus_bytes() >= context.limits.surplus_bytes_max
+    }
+
+    /// Whether only records beyond a window full of stuck keys could be delivered, and the surplus has room for those keys.
+    pub(super) fn may_pass_stuck_keys(&self, context: &TurnContext<'_>) -> bool {
+        self.lookahead.is_held_up_by_keys()
+            && self.lookahead.first_unread(None) < context.offsets.end
+            && !self.is_surplus_full(context)
+    }
+
     pub(super) fn scan_ahead(&mut self, context: &mut TurnContext<'_>) {
         let is_key_awaited = std::mem::take(&mut self.is_key_awaited);
-        let is_busy = is_key_awaited || self.is_asked() || self.taken.len() > 0;
-        self.lookahead.depth = match is_busy {
-            true if self.config.has_key_order => WIDE_DEPTH,
+        self.lookahead.depth = match is_key_awaited || self.is_busy() {
+            true if self.config.has_key_order => {
+                Depth { records: WIDE_FACTOR * context.limits.lookahead_records_max, bytes: u64::MAX }
+            }
             false if !self.drops_head() && !self.commits_when_due => IDLE_DEPTH,
             _ => Depth { records: context.limits.lookahead_records_max, bytes: BUSY_DEPTH_BYTES },
         };
@@ -34,21 +71,39 @@ impl Queue {
         if self.may_filter() {
             self.filter.stopped_at_ms = None;
         }
-        if self.is_scanning || is_paused || self.filter.stopped_at_ms.is_some() || context.locks_left == 0 {
+        if self.scans_count > 0 || is_paused || self.filter.stopped_at_ms.is_some() || context.locks_left == 0
+        {
             return;
         }
-        let wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
-        self.is_read_far_enough = wanted.is_none();
+
+        if !self.pulls.is_empty() && self.lookahead.waits_for_keys() && self.may_pass_stuck_keys(context) {
+            self.lookahead.shed_surplus();
+        }
+        self.lookahead.refill_from_surplus();
+        let mut wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
+        self.is_read_far_enough = wanted.is_empty();
+
         // Otherwise new records that need their priorities could put off the count for ever, and with it the deliveries.
         let is_count_awaited = self.awaits_counting(context.offsets.end, context);
-        let wanted =
-            wanted.filter(|wanted| !is_count_awaited || wanted.start <= self.lookahead.first_uncounted());
-        let uncounted =
-            || self.lookahead.uncounted(context.offsets.end).filter(|_| self.needs_counting(context));
-        let Some(wanted) = wanted.or_else(uncounted) else {
+        if is_count_awaited
+            && wanted.first().is_some_and(|first| first.start > self.lookahead.first_uncounted())
+        {
+            wanted.clear();
+        }
+        if wanted.is_empty() && self.needs_counting(context) {
+            wanted.extend(self.lookahead.uncounted(context.offsets.end));
+        }
+
+        if wanted.is_empty() {
             self.scan_pause = None;
-            return;
-        };
+        }
+        for run in wanted {
+            self.scan(run, context);
+        }
+    }
+
+    /// Asks for these records, as far as their locations are consecutive.
+    fn scan(&mut self, wanted: Range<Offset>, context: &mut TurnContext<'_>) {
         let location = context.state.location(wanted.start);
         let same_until = context.state.consecutive_until(wanted.start);
         let distance = location - wanted.start;
@@ -74,7 +129,7 @@ impl Queue {
             wishes: Arc::clone(&self.filter.wishes.conditions),
         };
         context.outputs.push(Output::Scan(scan));
-        self.is_scanning = true;
+        self.scans_count += 1;
     }
 
     /// Whether acks must wait for a scan, because they postpone a record of an earlier leader whose key is unknown. Without its
@@ -82,7 +137,7 @@ impl Queue {
     pub(super) fn awaits_key(&mut self, acks: &Acknowledge, context: &TurnContext<'_>) -> bool {
         let is_stopped =
             self.scan_pause.is_some() || self.filter.stopped_at_ms.is_some() || context.locks_left == 0;
-        let is_window_full = self.is_read_far_enough && self.lookahead.depth.bytes == WIDE_DEPTH.bytes;
+        let is_window_full = self.is_read_far_enough && self.lookahead.depth.bytes == u64::MAX;
         if !self.config.has_key_order || is_stopped || is_window_full {
             return false;
         }
@@ -115,35 +170,44 @@ impl Queue {
         outcome: Result<Scanned, String>,
         context: &mut TurnContext<'_>,
     ) {
-        self.is_scanning = false;
-        self.scan_pause = None;
-        if scan.filter != self.filter.condition && !mq_types::planted!("scan_by_the_former_filter_counts") {
-            return;
+        let has_same_filter =
+            scan.filter == self.filter.condition || mq_types::planted!("scan_by_the_former_filter_counts");
+        let has_same_wishes = scan.filter.is_none() || scan.wishes == self.filter.wishes.conditions;
+        if has_same_filter
+            && has_same_wishes
+            && let Err(problem) = outcome.and_then(|scanned| self.read_scan(scan, scanned, context))
+        {
+            self.scan_problem.get_or_insert(problem);
         }
-        if scan.filter.is_some() && scan.wishes != self.filter.wishes.conditions {
-            return;
+
+        self.scans_count = self.scans_count.saturating_sub(1);
+        if self.scans_count == 0 {
+            self.scan_pause = self.scan_problem.take().map(|problem| ScanPause {
+                problem: format!("offset {}: {problem}", self.lookahead.first_unread(None)),
+                until_ms: context.now_ms() + SCAN_PAUSE_MS,
+            });
         }
-        let outcome = outcome.and_then(|Scanned { records, until }| {
-            // The scan that leaves a gap may have found more records than one turn should handle.
-            let until =
-                records.get(SCAN_OFFSETS_MAX as usize).map_or(until, |first_left| first_left.location);
-            let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
-            if offsets.is_empty() {
-                return Err("nothing could be read".to_owned());
-            }
-            if records.is_empty() {
-                let start = if self.gap.end == offsets.start { self.gap.start } else { offsets.start };
-                self.gap = start..offsets.end;
-            }
-            let mut unread = self.lookahead.unread_within(&offsets).into_iter();
-            unread.try_for_each(|(priority_level, run)| {
-                self.read_run(priority_level, run, &records, scan, context)
-            })
-        });
-        self.scan_pause = outcome.err().map(|problem| ScanPause {
-            problem: format!("offset {}: {problem}", self.lookahead.first_unread(None)),
-            until_ms: context.now_ms() + SCAN_PAUSE_MS,
-        });
+    }
+
+    fn read_scan(
+        &mut self,
+        scan: &Scan,
+        Scanned { records, until }: Scanned,
+        context: &mut TurnContext<'_>,
+    ) -> Result<(), String> {
+        // The scan that leaves a gap may have found more records than one turn should handle.
+        let until = records.get(SCAN_OFFSETS_MAX as usize).map_or(until, |first_left| first_left.location);
+        let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
+        if offsets.is_empty() {
+            return Err("nothing could be read".to_owned());
+        }
+        if records.is_empty() {
+            let start = if self.gap.end == offsets.start { self.gap.start } else { offsets.start };
+            self.gap = start..offsets.end;
+        }
+        let mut unread = self.lookahead.unread_within(&offsets).into_iter();
+        unread
+            .try_for_each(|(priority_level, run)| self.read_run(priority_level, run, &records, scan, context))
     }
 
     /// Reads unread records of one band, as far as its window has room. A limit on the length counts the others.
@@ -173,6 +237,15 @@ impl Queue {
                 }
                 let is_placed = match self.read_record(offset, status, info, has_taken, context) {
                     Ok(None) => true,
+                    Ok(Some(known))
+                        if self.lookahead.is_behind_surplus(known.key, offset)
+                            && !self.is_surplus_full(context) =>
+                    {
+                        self.lookahead.remove_unread(priority_level, placed);
+                        self.lookahead.add_to_surplus(offset, &known);
+                        placed = offset + 1..offset + 1;
+                        continue;
+                    }
                     Ok(Some(known)) => has_room && self.lookahead.put(status.priority_level, offset, known),
                     Err(problem) => {
                         outcome = Err(problem);
@@ -230,15 +303,11 @@ impl Queue {
         if is_filtered(info, context) && self.filter_out(offset, known.key, status, info, context)? {
             return Ok(None);
         }
-        let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
-        let parked_behind = before.and_then(|before| context.backlog(self.id).status(before)?.due_ms);
-        let own_due_ms = info.due_ms.filter(|due_ms| *due_ms > context.now.wall_ms);
-        let own_due_ms = own_due_ms
-            .filter(|_| !mq_types::planted!("delay_ignored_by_new_leader") || offset >= self.inherited_bound);
-        if own_due_ms.is_some() && context.is_full {
+        let is_ignored = planted!("delay_ignored_by_new_leader") && offset < self.inherited_bound;
+        let due_ms = info.due_ms.filter(|due_ms| *due_ms > context.now.wall_ms && !is_ignored);
+        if due_ms.is_some() && context.is_full {
             return Err("a record is not due, and no more can be parked".to_owned());
         }
-        let due_ms = own_due_ms.max(parked_behind.filter(|_| !context.is_full));
         let is_sorted = self.lacks_priority(status) && self.sorts(context);
         if is_sorted {
             let priority_level = u32::from(info.priority.min(self.config.highest_priority)) + 1;

@@ -170,7 +170,11 @@ impl TakenRecords {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Offset, &TakenRecord)> {
-        self.records.iter().map(|(offset, record)| (*offset, record))
+        self.within(Offset(0)..Offset::MAX)
+    }
+
+    pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Offset, &TakenRecord)> {
+        self.records.range(offsets).map(|(offset, record)| (*offset, record))
     }
 
     pub(super) fn locked_within(&self, offsets: Range<Offset>) -> impl Iterator<Item = Offset> + use<'_> {

@@ -23,13 +23,15 @@ impl Length {
     }
 }
 
-/// Each unread offset is either counted or uncounted.
+/// Each unread offset is either counted or uncounted. The surplus of keys is counted.
 #[derive(Default)]
 pub(super) struct Tally {
     uncounted: RangeSet<Offset>,
     counted: RangeSet<Offset>,
     /// The counted records.
     pub(super) length: Length,
+    /// Whether counted records have become uncounted. Those in the surplus must then become unread, to be counted again.
+    pub(super) has_forgotten: bool,
 }
 
 impl Tally {
@@ -54,6 +56,7 @@ impl Tally {
         if self.counted.overlaps(offsets) {
             std::mem::take(&mut self.counted).into_iter().for_each(|run| self.uncounted.insert(run));
             self.length = Length::default();
+            self.has_forgotten = true;
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::account::Moment;
 use super::{Asked, Pending, QueueJudge};
-use crate::job::HIGHEST_WORKER_PRIORITY;
+use crate::job::{HIGHEST_WORKER_PRIORITY, Job};
 use crate::sometimes;
 use mq_model::queues::{ConsumerId, Item, Operation, Presence, Pull, Pulled};
 
@@ -40,7 +40,7 @@ impl QueueJudge {
         }
     }
 
-    /// Notes a pull that has waited in vain, although no key and no other consumer has precedence.
+    /// Notes a pull that has waited in vain, although no other consumer has precedence.
     pub(super) fn note_empty_pull(
         &mut self,
         queue: usize,
@@ -51,7 +51,6 @@ impl QueueJudge {
         let options = self.accounts[queue].options;
         let priority = pull.presence.as_ref().map_or(0, |presence| presence.priority);
         let may_take_any = pull.records_max > 0
-            && !options.has_key_order
             && !options.has_single_consumer
             && (!self.has_ranked_workers || priority == HIGHEST_WORKER_PRIORITY);
         let has_waited = pull.wait_ms >= PULL_WAIT_MS_MIN
@@ -69,13 +68,32 @@ impl QueueJudge {
         }
     }
 
-    /// Checks a job that a peek lists as ready.
+    /// Whether all jobs that a job waits for because of its key have certainly ended.
+    fn is_turn_of(&self, queue: usize, job: &Job, offset: u64) -> bool {
+        let Some(key) = job.key.filter(|_| self.accounts[queue].options.has_key_order) else { return true };
+
+        // A job whose producer got no answer may be there, and have any key. Ids begin at 1.
+        let are_earlier_known = self.offsets_by_id.range(..=job.id).count() == usize::from(job.id);
+        let is_settled = |earlier: &u64| {
+            self.accounts[queue].fates.get(earlier).is_some_and(|fate| fate.settled.is_some())
+        };
+        are_earlier_known
+            && self.keys_and_offsets.range((key, 0)..(key, offset)).all(|(_, earlier)| is_settled(earlier))
+    }
+
+    /// Checks a job that a peek lists as ready or parked.
     pub(super) fn check_wait(&mut self, queue: usize, item: &Item, moment: Moment) -> Result<(), String> {
         let offset = item.offset;
+        let Some((job, _)) = self.jobs.get(&offset) else { return Ok(()) };
+        let due_ms = job.due_ms.max(item.due_ms);
+        let is_due = due_ms.is_none_or(|due_ms| !self.has_wrong_clocks && due_ms <= moment.now.wall_ms);
+        if !is_due || !self.is_turn_of(queue, job, offset) {
+            return Ok(());
+        }
+
         let first_grant = self.accounts[queue].fates.get(&offset).and_then(|fate| fate.grants.keys().next());
-        // Between two peeks, these jobs may have been parked, dead, or claimed with the lock of an earlier leader.
-        let may_have_left = self.jobs.get(&offset).is_none_or(|(job, _)| job.due_ms.is_some())
-            || self.may_be_redriven(queue, offset)
+        // Between two peeks, these jobs may have been dead, or claimed with the lock of an earlier leader.
+        let may_have_left = self.may_be_redriven(queue, offset)
             || first_grant.is_some_and(|token| Some(token.term) != moment.term);
         let Some(tenure) = self.tenure_mut(moment).filter(|_| !may_have_left) else { return Ok(()) };
 
