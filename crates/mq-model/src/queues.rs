@@ -12,15 +12,15 @@ pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
     Ack, Acknowledge, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard, DiscardCause,
     DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, LossCause, LostLock,
-    OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull,
-    Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status, Summary,
-    Token, Tokens, Totals, TtlChange, TtlPeriod, Verdict,
+    Member, OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback,
+    Pull, Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status,
+    Summary, Token, Tokens, Totals, TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
 pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 pub use reply::ACK_AGE_BOUNDS_MS;
-pub use request::{LEASE_MS, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX};
+pub use request::{IDLE_WAIT_MS_MAX, LEASE_MS, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX};
 
 use crate::Feature;
 use mq_types::Level;

@@ -7,6 +7,7 @@ pub mod consumer;
 pub mod copies;
 pub mod credit;
 pub mod dead_letters;
+pub mod dispatcher;
 pub mod half;
 pub mod holder;
 mod pace;

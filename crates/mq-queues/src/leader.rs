@@ -229,7 +229,10 @@ impl Leader {
     ) -> Option<QueueCommands> {
         let context = &mut TurnContext::new(self.term, turn, outputs);
         self.follow(topic, context);
-        self.queues.values_mut().for_each(|queue| queue.record_ttl(context));
+        for queue in self.queues.values_mut() {
+            queue.note_subscribers(context.now_ms());
+            queue.record_ttl(context);
+        }
         context.locks_left = context.limits.locks_max_count.saturating_sub(self.taken_count());
         self.fullness.measure(context);
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
@@ -298,7 +301,7 @@ impl Leader {
         let mut changes = Vec::from_iter(ended.map(|id| (*id, Change::Close(()))));
         for listed in topic.queues.iter() {
             match (self.queues.get_mut(&listed.id), context.state.backlogs.get(&listed.id)) {
-                (Some(queue), Some(backlog)) => queue.configure(listed, backlog, context.now_ms()),
+                (Some(queue), Some(_)) => queue.configure(listed, context),
                 (None, Some(_)) => {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
                     let queue = self.queues.entry(listed.id).or_insert(Box::new(queue));

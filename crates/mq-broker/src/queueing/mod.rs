@@ -38,12 +38,18 @@ use crate::metadata::change_metadata;
 use futures::FutureExt;
 use mq_model::controller::{self, QueueAction, QueueChange};
 use mq_model::image::{DeclaredQueue, Image, QueueInfo};
-use mq_model::queues::{Ack, ConsumerId, Operation, POSTPONEMENT, Pull, Pulled, Reply, Verdict};
+use mq_model::queues::{
+    Ack, ConsumerId, LEASE_MS, Operation, POSTPONEMENT, PULL_WAIT_MS_MAX, Pull, Pulled, Reply, Verdict,
+};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
+
+/// After this long without a reply a consumer's pull is given up, in time to keep the lease at another leader.
+const PULL_TIME_MAX: Duration = Duration::from_millis(LEASE_MS * 6 / 10);
 
 /// Calls the leaders of queues, and appends the records that the broker joins into batches.
 pub(crate) struct Queues {
@@ -54,6 +60,7 @@ pub(crate) struct Queues {
     pub(crate) publisher: Publisher,
     pub(crate) discards: discards::UnreportedDiscards,
     held_locks: Option<Arc<subscription::HeldLocks>>,
+    dispatchers: subscription::Dispatchers,
     last_number: AtomicU64,
     /// How many partitions the cluster may have.
     partitions_max: u32,
@@ -77,6 +84,7 @@ impl Queues {
             producer_ids,
             exchanges: Default::default(),
             discards: Default::default(),
+            dispatchers: Default::default(),
             last_number: Default::default(),
             partitions_max,
             is_stop_expected: Default::default(),
@@ -94,6 +102,20 @@ impl Queues {
     /// failed.
     pub(crate) fn interrupts_consumers(&self) -> bool {
         *self.is_stop_expected.borrow() || self.node.condition().withdrawal().is_some()
+    }
+
+    /// Whether a consumer repeats a request after this error.
+    fn may_retry(&self, error: &Error) -> bool {
+        error.reason().is_transient() && self.node.check_running().is_ok()
+    }
+
+    /// Returns how long a consumer waits for the reply to a pull. Only a replica learns of a new leader unasked, so a broker
+    /// without one must keep asking even for an idle consumer.
+    fn limit_wait(&self, from: &QueuePartition, pull: &mut Pull) -> Duration {
+        if pull.wait_ms > PULL_WAIT_MS_MAX && self.node.views.view(from.resolved().quorum).is_none() {
+            pull.wait_ms = PULL_WAIT_MS_MAX;
+        }
+        PULL_TIME_MAX + Duration::from_millis(pull.wait_ms.saturating_sub(PULL_WAIT_MS_MAX).into())
     }
 
     /// Checks that the leaders can carry out an ack. A postponement is stored like any delay, so it needs only upgraded brokers,

@@ -1,12 +1,16 @@
 //! A consumer of queues, on the broker that its client is connected to.
 //!
-//! [`Consumer`] has the rules. Here are its tasks, and the records that wait for the client.
+//! [`Consumer`] has the rules. Here are its tasks, and the records that wait for the client. A subscriber with one partition
+//! waits there itself (`feed`). One with several is a member of each queue's `dispatcher` (`membership`).
 
+mod dispatcher;
 mod feed;
 mod held_locks;
+mod membership;
 mod options;
 mod shared_credit;
 
+pub(super) use dispatcher::Dispatchers;
 pub(super) use held_locks::HeldLocks;
 pub use options::{SubscribeOptions, WorkerOptions};
 pub use shared_credit::SharedCredit;
@@ -14,6 +18,7 @@ pub use shared_credit::SharedCredit;
 use super::{Credit, LockOrigin, Locked, QueuePartition, ResolvedQueue};
 use crate::BrokerSession;
 use crate::api::Error;
+use dispatcher::Dispatcher;
 use feed::Feed;
 use futures::future::join_all;
 use held_locks::ConsumerLocks;
@@ -66,6 +71,8 @@ struct State {
     shared_credit: Option<SharedCredit>,
     /// By the queue's id and the partition.
     feeds: BTreeMap<(u64, u32), Arc<Feed>>,
+    /// By the queue's id.
+    dispatchers: BTreeMap<u64, Arc<Dispatcher>>,
     pulled: VecDeque<Locked>,
     /// The lost locks that a worker has not been told of, as the leaders have listed them. No list is empty.
     lost: Vec<(LockOrigin, Vec<LostLock>)>,
@@ -139,6 +146,7 @@ impl Subscription {
             consumer,
             shared_credit: shared_credit.clone(),
             feeds: BTreeMap::new(),
+            dispatchers: BTreeMap::new(),
             pulled: VecDeque::new(),
             lost: Vec::new(),
             consumer_locks: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
@@ -161,20 +169,21 @@ impl Subscription {
         shared_credit.inspect(|credit| credit.join(&shared));
         shared.state.lock().read_shared_limit();
         let subscription = Subscription { shared: Arc::clone(&shared) };
-        let feeds = Vec::from_iter(
-            queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
-        );
-        for feed in &feeds {
-            if let Some(tokens) =
-                worker.as_ref().and_then(|worker| worker.held.get(&LockOrigin::of(&feed.of)))
-            {
-                shared.change(|state| state.consumer.adopt(feed.id, tokens));
+        let partitions_count: usize = queues.iter().map(|queue| queue.topic.partitions.len()).sum();
+        if role == Role::Subscriber && partitions_count > 1 {
+            for queue in queues {
+                shared.join(queue);
             }
         }
+
+        let feeds = shared.add_feeds(queues, worker.as_ref());
         if role != Role::Holder {
-            shared.announce_start(&feeds).await?;
+            let is_resumed = worker.is_some_and(|worker| worker.stream_number > 1 || !worker.held.is_empty());
+            shared.announce_start(&feeds, is_resumed).await?;
         }
         feeds.into_iter().for_each(|feed| feed.spawn(&shared));
+        let distinct = BTreeMap::from_iter(queues.iter().map(|queue| (queue.id, queue)));
+        distinct.into_values().for_each(|queue| shared.spawn_membership(queue.clone()));
         Ok(subscription)
     }
 
@@ -351,7 +360,7 @@ impl Subscription {
             ack = Ack::new(Verdict::Return, ack.tokens);
         }
 
-        let feed = self.shared.state.lock().feeds.get(&(of.queue.id, of.partition)).cloned();
+        let feed = self.shared.feed(of.queue.id, of.partition);
         let answer = feed.map(|feed| feed.acknowledge(&self.shared, ack));
         async move {
             let problem = "the consumer does not read this partition".to_owned();
@@ -411,13 +420,50 @@ impl Shared {
         self.started_at + Duration::from_millis(at_ms)
     }
 
+    /// Runs a task of the consumer, whose error ends the consumer.
+    fn spawn_until_closed(self: &Arc<Self>, task: impl Future<Output = Result<(), Error>> + Send + 'static) {
+        let shared = Arc::clone(self);
+        // Boxed, because `run_until_cancelled` takes twice the memory of the future that it is given.
+        let task = Box::pin(task);
+        self.runtime.spawn(async move {
+            if let Some(Err(error)) = shared.closed.run_until_cancelled(task).await {
+                shared.change(|state| _ = state.consumer.failure.get_or_insert(error));
+            }
+        });
+    }
+
+    /// Adds the feeds of a new consumer, with the locks that it takes over.
+    fn add_feeds(&self, queues: &[ResolvedQueue], worker: Option<&WorkerOptions>) -> Vec<Arc<Feed>> {
+        let partitions = queues.iter().flat_map(ResolvedQueue::partitions);
+        let feeds = Vec::from_iter(partitions.filter_map(|of| self.add_feed(of)));
+        for feed in &feeds {
+            if let Some(tokens) = worker.and_then(|worker| worker.held.get(&LockOrigin::of(&feed.of))) {
+                self.change(|state| state.consumer.adopt(feed.id, tokens));
+            }
+        }
+        feeds
+    }
+
     /// Makes a new consumer known to its leaders. The feeds try again where that fails or takes too long.
-    async fn announce_start(&self, feeds: &[Arc<Feed>]) -> Result<(), Error> {
+    ///
+    /// A member tells only each queue's first partition, which checks its session. If it resumes that session, it tells all,
+    /// because any of them may have locks of the earlier stream.
+    async fn announce_start(&self, feeds: &[Arc<Feed>], is_resumed: bool) -> Result<(), Error> {
         let has_running_jobs = self.state.lock().consumer.has_adopted_locks();
         let wait = if has_running_jobs { RESUME_WAIT } else { Duration::MAX };
-        let announced = join_all(feeds.iter().map(|feed| timeout(wait, feed.announce(self)))).await;
+        let dispatchers = self.state.lock().dispatchers.clone();
+        let told = feeds.iter().filter(|feed| {
+            is_resumed || feed.of.partition == 0 || !dispatchers.contains_key(&feed.of.queue.id)
+        });
+        let (by_feeds, by_dispatchers) = tokio::join!(
+            join_all(Vec::from_iter(told.map(|feed| timeout(wait, feed.announce(self))))),
+            join_all(Vec::from_iter(
+                dispatchers.values().map(|dispatcher| timeout(wait, dispatcher.announce()))
+            )),
+        );
 
-        let mut errors = announced.into_iter().flatten().filter_map(Result::err);
+        let of_feeds = by_feeds.into_iter().flatten().filter_map(Result::err);
+        let mut errors = of_feeds.chain(by_dispatchers.into_iter().flatten().filter_map(Result::err));
         errors.find(|error| !error.reason().is_transient()).map_or(Ok(()), Err)
     }
 
@@ -437,6 +483,10 @@ impl Shared {
         self.state.lock().feeds.values().cloned().collect()
     }
 
+    fn feed(&self, queue: u64, partition: u32) -> Option<Arc<Feed>> {
+        self.state.lock().feeds.get(&(queue, partition)).cloned()
+    }
+
     /// `None`: the consumer has this feed already.
     fn add_feed(&self, of: QueuePartition) -> Option<Arc<Feed>> {
         let (key, mut state) = ((of.queue.id, of.partition), self.state.lock());
@@ -444,6 +494,8 @@ impl Shared {
             return None;
         }
         let id = state.consumer.add_feed(self.id, self.label.clone(), of.queue.config().backoff_ms_first > 0);
+        let dispatcher = state.dispatchers.get(&of.queue.id).map(|dispatcher| dispatcher.id);
+        state.consumer.set_dispatcher(id, dispatcher);
         Some(Arc::clone(state.feeds.entry(key).or_insert(Arc::new(Feed::new(of, id)))))
     }
 
@@ -520,10 +572,14 @@ impl Shared {
             }
         });
         let known = feeds.values().filter(|feed| self.state.lock().consumer.holder(feed.id).has_pulled());
-        let left = join_all(known.map(|feed| feed.announce(self))).await;
-        left.into_iter()
-            .map(|pulled| pulled.map_or(u32::MAX, |pulled| pulled.subscribers_count))
-            .max()
-            .unwrap_or(0)
+        let queues = Vec::from_iter(self.state.lock().dispatchers.keys().copied());
+        let (by_feeds, by_dispatchers) = tokio::join!(
+            join_all(Vec::from_iter(known.map(|feed| feed.announce(self)))),
+            join_all(Vec::from_iter(queues.into_iter().map(|queue| self.leave(queue)))),
+        );
+
+        // A leader counts a member until its dispatcher has told it.
+        let of_feeds = by_feeds.into_iter().map(|pulled| pulled.map_or(u32::MAX, |it| it.subscribers_count));
+        by_dispatchers.into_iter().max().or(of_feeds.max()).unwrap_or(0)
     }
 }

@@ -265,7 +265,7 @@ impl QueueCalls<'_> {
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
         for queue in &queues {
-            self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group))?;
+            self.authorize_consumer(queue)?;
         }
         let session =
             BrokerSession { caller: Caller::new(self.client.session().clone()), ..self.client.clone() };
@@ -374,6 +374,10 @@ impl QueueCalls<'_> {
             self.client.require(Permission::cluster(Alter))?;
         }
         self.authorize_queue((on_topic, topic_of_companion(topic).unwrap_or(topic)), group)
+    }
+
+    pub(crate) fn authorize_consumer(self, queue: &ResolvedQueue) -> Result<(), Error> {
+        self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group))
     }
 
     fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {

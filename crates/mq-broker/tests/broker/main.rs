@@ -7,6 +7,7 @@ mod copies;
 mod corruption;
 mod cuts;
 mod data_dir;
+mod dispatchers;
 mod forward;
 mod groups;
 mod health;

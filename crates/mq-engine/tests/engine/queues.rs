@@ -5,6 +5,7 @@ mod copies;
 mod credit;
 mod dead_paths;
 mod discards;
+mod dispatchers;
 mod filters;
 mod gaps;
 mod headers;

@@ -7,6 +7,8 @@ use mq_types::Offset;
 pub const LEASE_MS: u64 = 10_000;
 /// The longest that a pull waits for records, in ms. So a consumer that always pulls keeps its lease.
 pub const PULL_WAIT_MS_MAX: u32 = 3_000;
+/// The same for a consumer that holds no lock in the partition. Its lease lasts while the pull waits.
+pub const IDLE_WAIT_MS_MAX: u32 = 30_000;
 /// The most records that one peek lists.
 pub const PEEK_ITEMS_MAX: u32 = 1_000;
 

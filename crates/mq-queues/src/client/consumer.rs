@@ -3,6 +3,8 @@
 //! A feed has one pull on its way at a time, and one request with acks. It pulls while the consumer has credit and its
 //! client takes what was pulled. Otherwise it only keeps the consumer's lease, and names its locks to a new leader. So a
 //! client may be as slow as its locks allow.
+//!
+//! A feed with a [dispatcher](super::dispatcher) pulls only when that says so, and keeps a lease only while it holds locks.
 
 mod acks;
 mod worker;
@@ -11,13 +13,15 @@ pub use acks::AckResult;
 pub use worker::session_named;
 
 use super::credit::{Credit, PULL_BYTES_MAX};
+use super::dispatcher::Grant;
 use super::holder::Holder;
 use super::pace::Pace;
 use crate::isolation::Isolation;
 use acks::Acks;
 use mq_model::api::Error;
 use mq_model::queues::{
-    ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role, Session, Token,
+    ConsumerId, Delivery, IDLE_WAIT_MS_MAX, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role,
+    Session, Token,
 };
 use mq_types::planted;
 
@@ -94,6 +98,9 @@ struct Feed<W> {
     has_more: bool,
     /// Whether the latest pull has no reply. It may have locked records, which only the next one frees.
     is_unanswered: bool,
+    dispatcher: Option<ConsumerId>,
+    /// See [`Presence::rival_credit`].
+    rival_credit: u64,
     acks: Acks<W>,
 }
 
@@ -134,9 +141,21 @@ impl<W> Consumer<W> {
             wants_records: false,
             has_more: true,
             is_unanswered: false,
+            dispatcher: None,
+            rival_credit: 0,
             acks: Acks::new(has_backoff),
         });
         FeedId(self.feeds.len() - 1)
+    }
+
+    /// Makes a feed a member of a dispatcher, or a subscriber of its own.
+    pub fn set_dispatcher(&mut self, feed: FeedId, dispatcher: Option<ConsumerId>) {
+        self.feeds[feed.0].dispatcher = dispatcher;
+    }
+
+    /// Whether a dispatcher waits in the feed's place.
+    pub fn is_dispatched(&self, feed: FeedId) -> bool {
+        self.feeds[feed.0].dispatcher.is_some()
     }
 
     /// The locks that the consumer holds in one partition.
@@ -169,13 +188,21 @@ impl<W> Consumer<W> {
         Prefetch { records, bytes: credit.bytes, revision: self.revision, is_stalled: false }
     }
 
-    /// Whether a feed may ask for records. A pull could overtake records that are given back, and bring later ones.
+    /// Whether a feed may ask for records.
     pub fn has_room(&self, feed: FeedId) -> bool {
-        self.role != Role::Holder
-            && self.taking_count < TAKING_MAX_COUNT
-            && (self.feeds[feed.0].acks.returning_count == 0 || planted!("pull_overtakes_own_return"))
-            && self.credit.less(self.used) != Credit::NONE
-            && !self.is_isolating()
+        self.room_count() > 0 && (!self.is_returning(feed) || planted!("pull_overtakes_own_return"))
+    }
+
+    /// How many records the consumer may ask for.
+    pub fn room_count(&self) -> u64 {
+        let may_ask =
+            self.role != Role::Holder && self.taking_count < TAKING_MAX_COUNT && !self.is_isolating();
+        if may_ask { self.credit.less(self.used).records.min(self.pull_records_max) } else { 0 }
+    }
+
+    /// Whether a feed is giving records back. A pull could overtake them, and bring later ones.
+    pub fn is_returning(&self, feed: FeedId) -> bool {
+        self.feeds[feed.0].acks.returning_count > 0
     }
 
     /// Whether the client gets no records because it holds a suspect.
@@ -217,19 +244,43 @@ impl<W> Consumer<W> {
         // A long poll on an empty partition would reserve credit that the others need. So poll with no credit, and pull
         // when there are records.
         let asks_first = !is_alone && !self.feeds[feed.0].has_more;
-        let mut credit = Credit::NONE;
-        if !asks_first {
-            let left = self.credit.less(self.used);
-            let records =
-                Some(reserve_shared(left.records.min(self.pull_records_max).min(RESERVED_RECORDS_MAX_COUNT)))
-                    .filter(|count| *count > 0)?;
-            credit = Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) };
-            assert_eq!(self.feeds[feed.0].reserved.replace(credit), None, "a feed has one pull at a time");
-            self.used.replace_part(Credit::NONE, credit);
-            self.taking_count += 1;
-        }
-        let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
+        let credit = if asks_first { Credit::NONE } else { self.reserve(feed, u64::MAX, reserve_shared)? };
+        let long_wait_ms = if self.holder(feed).is_empty() { IDLE_WAIT_MS_MAX } else { PULL_WAIT_MS_MAX };
+        let wait_ms = if is_alone || asks_first { long_wait_ms } else { 0 };
         Some(Pull { prefetch: Some(self.prefetch()), ..credit.pull(wait_ms, self.lock_ms) })
+    }
+
+    /// The same as [`Consumer::pull_records`] for records that the feed's dispatcher has granted.
+    pub fn pull_granted(
+        &mut self,
+        feed: FeedId,
+        grant: &Grant,
+        reserve_shared: impl FnOnce(u64) -> u64,
+    ) -> Option<Pull> {
+        if !self.has_room(feed) {
+            return None;
+        }
+        let credit = self.reserve(feed, grant.records_max, reserve_shared)?;
+        self.feeds[feed.0].rival_credit = grant.rival_credit;
+        Some(Pull { prefetch: Some(self.prefetch()), ..credit.pull(0, self.lock_ms) })
+    }
+
+    fn reserve(
+        &mut self,
+        feed: FeedId,
+        count_max: u64,
+        reserve_shared: impl FnOnce(u64) -> u64,
+    ) -> Option<Credit> {
+        let records = reserve_shared(self.room_count().min(count_max).min(RESERVED_RECORDS_MAX_COUNT));
+        if records == 0 {
+            return None;
+        }
+
+        let credit = Credit { records, bytes: self.credit.less(self.used).bytes.min(PULL_BYTES_MAX) };
+        assert_eq!(self.feeds[feed.0].reserved.replace(credit), None, "a feed has one pull at a time");
+        self.used.replace_part(Credit::NONE, credit);
+        self.taking_count += 1;
+        Some(credit)
     }
 
     /// A pull for records has ended, with or without a reply.
@@ -264,7 +315,8 @@ impl<W> Consumer<W> {
     /// Forgets the locks that have expired. Returns whether the feed's leader must keep hearing of the consumer.
     pub fn needs_lease(&mut self, feed: FeedId, now_ms: u64) -> bool {
         self.forget_expired(feed, now_ms);
-        self.role != Role::Holder || !self.holder(feed).is_empty() || self.feeds[feed.0].is_unanswered
+        let is_subscriber = self.role != Role::Holder && !self.is_dispatched(feed);
+        is_subscriber || !self.holder(feed).is_empty() || self.feeds[feed.0].is_unanswered
     }
 
     /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
@@ -276,13 +328,20 @@ impl<W> Consumer<W> {
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = true;
         feed.wants_records = pull.records_max > 0 || pull.wait_ms > 0;
+        let dispatcher = if self.role == Role::Subscriber { feed.dispatcher } else { None };
+        if dispatcher.is_some() && feed.holder.is_empty() {
+            feed.holder.introduce_again(); // its lease may have ended
+        }
+        let role = if dispatcher.is_some() { Role::Holder } else { self.role };
         let mut presence = Presence {
+            dispatcher,
+            rival_credit: if dispatcher.is_some() { feed.rival_credit } else { 0 },
             priority: self.priority,
             is_finishing: self.is_finishing,
             session: self.session,
             is_detached: self.is_detached,
             follows_locks,
-            ..feed.holder.presence(self.role)
+            ..feed.holder.presence(role)
         };
 
         presence.is_interrupted = presence.has_left() && (is_broker_stopping || has_lost_leader);

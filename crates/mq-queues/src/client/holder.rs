@@ -54,6 +54,11 @@ impl Holder {
         Presence { consumer, sequence, answered, role: role.into(), held, label, ..Presence::default() }
     }
 
+    /// Makes the next pull say all that a leader needs which does not know the consumer.
+    pub(super) fn introduce_again(&mut self) {
+        self.is_known = false;
+    }
+
     /// Takes the reply to the latest pull.
     pub fn pulled(&mut self, pulled: &Pulled, now_ms: u64) {
         self.answered = self.sequence;

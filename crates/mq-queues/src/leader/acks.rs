@@ -153,7 +153,7 @@ impl Queue {
         if let Some(consumer) = self.consumers.owner(lock.owner)
             && !self.config.has_single_consumer
         {
-            self.retries.note(Offset(lock.token.offset), consumer.identity());
+            self.retries.note(Offset(lock.token.offset), consumer.identity(), consumer.dispatcher);
         }
     }
 

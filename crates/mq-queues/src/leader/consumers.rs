@@ -3,12 +3,16 @@
 use super::losses::Losses;
 use super::taken::{HeldChange, Lock, Owner, TakenRecords};
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
-use mq_model::queues::{ConsumerId, LEASE_MS, LossCause, LostLock, Prefetch, Role, Session, Token};
+use mq_model::queues::{ConsumerId, LEASE_MS, LossCause, LostLock, Member, Prefetch, Role, Session, Token};
 use mq_types::{BrokerId, Offset};
 use rangemap::RangeSet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+
+/// After a search for ended leases, the next one waits a ms for each so many consumers. Otherwise leases that end one by one would
+/// cost the square of their number.
+const LEASES_SEARCHED_PER_MS_COUNT: u64 = 16;
 
 /// Why a consumer has lost its client.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,6 +59,12 @@ pub(super) struct Consumer {
     /// See [`mq_model::queues::Presence::follows_locks`].
     pub(super) follows_locks: bool,
     pub(super) losses: Losses,
+    /// See [`mq_model::queues::Presence::members_count`].
+    pub(super) members_count: u32,
+    /// See [`mq_model::queues::Presence::members`].
+    pub(super) members: Vec<Member>,
+    /// See [`mq_model::queues::Presence::dispatcher`].
+    pub(super) dispatcher: Option<ConsumerId>,
 }
 
 impl Consumer {
@@ -67,9 +77,16 @@ impl Consumer {
 
     /// How many more records it could take. A pull may overtake the acks that have made room for it.
     pub(super) fn credit(&self) -> u64 {
-        let has_room = is_subscriber(self.role) && self.held_bytes < self.prefetch.bytes;
+        // A member is about to come back only while it is busy here. Otherwise its dispatcher has its credit.
+        let is_busy_member = self.role == Role::Holder && self.dispatcher.is_some() && self.held_count > 0;
+        let has_room = (is_subscriber(self.role) || is_busy_member) && self.held_bytes < self.prefetch.bytes;
         let left = if has_room { self.prefetch.records.saturating_sub(self.held_count) } else { 0 };
         left.min(u32::MAX.into()).max(self.asked_count)
+    }
+
+    /// For how many subscribers the consumer stands.
+    fn subscribers_count(&self) -> u32 {
+        if is_subscriber(self.role) { self.members_count.max(1) } else { 0 }
     }
 
     /// Whether the consumer has changed its prefetch since it had this one.
@@ -125,6 +142,8 @@ pub(super) struct Consumers {
     exclusive: Option<ConsumerId>,
     /// No lease ends before this time.
     next_lease_end_ms: u64,
+    /// The leases are not searched before this time.
+    next_search_ms: u64,
     /// The consumers that have lost locks in this turn. Their pulls must not go on waiting.
     pub(super) with_new_losses: BTreeSet<ConsumerId>,
 }
@@ -155,6 +174,7 @@ impl Consumers {
             Consumer { consumer_slot: self.last_slot, role: Role::Holder, priority, ..Consumer::default() }
         });
         known.lease_ends_ms = now_ms + LEASE_MS;
+        self.next_lease_end_ms = self.next_lease_end_ms.min(known.lease_ends_ms);
         if known.detached_by.take().is_some() {
             self.finishing.remove(&id);
         }
@@ -162,6 +182,33 @@ impl Consumers {
             self.set_role(id, role);
         }
         self.all.get_mut(&id).expect("it was just added")
+    }
+
+    /// Prolongs the lease of an idle consumer whose pull waits for this much longer than usual.
+    pub(super) fn prolong_lease(&mut self, id: ConsumerId, by_ms: u64) {
+        self.change(id, |consumer| consumer.lease_ends_ms += by_ms);
+    }
+
+    /// Notes that a consumer's pull has ended. If its lease was prolonged for that pull, a usual one remains.
+    pub(super) fn pull_ended(&mut self, id: ConsumerId, now_ms: u64) {
+        self.change(id, |consumer| {
+            consumer.asked_count = 0;
+            consumer.lease_ends_ms = consumer.lease_ends_ms.min(now_ms + LEASE_MS);
+        });
+        self.next_lease_end_ms = self.next_lease_end_ms.min(now_ms + LEASE_MS);
+    }
+
+    /// Notes a consumer's part in dispatching.
+    pub(super) fn set_dispatching(
+        &mut self,
+        id: ConsumerId,
+        members_count: u32,
+        dispatcher: Option<ConsumerId>,
+    ) {
+        self.change(id, |consumer| {
+            consumer.members_count = members_count;
+            consumer.dispatcher = dispatcher;
+        });
     }
 
     /// The newest consumer of a session.
@@ -179,6 +226,7 @@ impl Consumers {
         let consumer = self.renew_lease(id, Role::Holder, 0, now_ms);
         assert!(consumer.session.is_some(), "only a session can be resumed");
         consumer.detached_by = Some(departure);
+        self.set_dispatching(id, 0, None);
         self.finish(id);
     }
 
@@ -189,7 +237,6 @@ impl Consumers {
             true => self.subscribers.insert(rank),
             false => self.subscribers.remove(&rank),
         };
-        self.subscribers_count = self.subscribers.len() as u32;
         self.active.take_if(|active| *active == id && !is_subscriber(role));
         self.exclusive.take_if(|exclusive| *exclusive == id);
         self.exclusive = self.exclusive.or((role == Role::Exclusive).then_some(id));
@@ -228,11 +275,13 @@ impl Consumers {
         self.with_new_losses.insert(self.slots[&consumer_slot]);
     }
 
-    /// Changes a consumer, and keeps the sums of credit in step.
+    /// Changes a consumer, and keeps the sums of credit and of subscribers in step.
     fn change(&mut self, id: ConsumerId, change: impl FnOnce(&mut Consumer)) {
         let Some(consumer) = self.all.get_mut(&id) else { return };
         let before = consumer.credit();
+        self.subscribers_count -= consumer.subscribers_count();
         change(consumer);
+        self.subscribers_count += consumer.subscribers_count();
         self.total_credit = self.total_credit + consumer.credit() - before;
         let sum = self.credit.entry(consumer.priority).or_default();
         *sum = *sum + consumer.credit() - before;
@@ -253,7 +302,7 @@ impl Consumers {
         });
     }
 
-    /// Notes how many records a consumer's waiting pull asks for; 0: it has ended.
+    /// Notes how many records a consumer's waiting pull asks for.
     pub(super) fn set_asked(&mut self, id: ConsumerId, count: u32) {
         self.change(id, |consumer| consumer.asked_count = count.into());
     }
@@ -285,6 +334,8 @@ impl Consumers {
         }
         let credit: u64 = self.all.values().map(Consumer::credit).sum();
         assert_eq!(self.total_credit, credit, "the sum of credit");
+        let subscribers_count: u32 = self.all.values().map(Consumer::subscribers_count).sum();
+        assert_eq!(self.subscribers_count, subscribers_count, "the sum of subscribers");
         for consumer in self.all.values().filter(|_| taken.held_changes.is_empty()) {
             let locks = taken.locks().filter(|lock| lock.owner == Owner::Consumer(consumer.consumer_slot));
             assert_eq!(consumer.held_count, locks.count() as u64, "a consumer holds the locks with its slot");
@@ -309,11 +360,17 @@ impl Consumers {
         }
     }
 
+    /// [`Consumers::expired`] finds nothing before this time; `None`: there are no leases.
+    pub(super) fn next_lease_end_ms(&self) -> Option<u64> {
+        (!self.all.is_empty()).then_some(self.next_lease_end_ms.max(self.next_search_ms))
+    }
+
     /// The consumers whose leases have ended.
     pub(super) fn expired(&mut self, now_ms: u64) -> Vec<ConsumerId> {
-        if now_ms < self.next_lease_end_ms {
+        if self.next_lease_end_ms().is_none_or(|at_ms| now_ms < at_ms) {
             return Vec::new();
         }
+        self.next_search_ms = now_ms + self.all.len() as u64 / LEASES_SEARCHED_PER_MS_COUNT;
         let ends = self.all.values().map(|consumer| consumer.lease_ends_ms).filter(|at_ms| *at_ms > now_ms);
         self.next_lease_end_ms = ends.min().unwrap_or(now_ms + LEASE_MS);
         self.all.iter().filter(|(_, consumer)| consumer.lease_ends_ms <= now_ms).map(|(id, _)| *id).collect()

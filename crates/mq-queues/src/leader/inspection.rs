@@ -5,7 +5,9 @@ use super::obstacles;
 use super::queue::Queue;
 use super::taken::Lock;
 use super::tally::Length;
-use mq_model::queues::{ConsumerSummary, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary};
+use mq_model::queues::{
+    ConsumerId, ConsumerSummary, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary,
+};
 use mq_types::Offset;
 use std::ops::Range;
 
@@ -78,13 +80,7 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
         return summary_of(queue, context);
     }
     queue.count_held();
-    let consumers =
-        queue.consumers.all.iter().take(CONSUMERS_LISTED_MAX_COUNT).map(|(id, consumer)| ConsumerSummary {
-            label: consumer.label.clone(),
-            locked_count: consumer.held_count,
-            is_waiting: queue.pulls.oldest_of(Some(*id)).is_some(),
-        });
-    let summary = Summary { consumers: consumers.collect(), ..summary_of(queue, context) };
+    let summary = Summary { consumers: list_consumers(queue), ..summary_of(queue, context) };
     Summary {
         obstacle: obstacles::for_description(queue, context).unwrap_or_default(),
         wanted_filter: queue.filter.wishes.refused(context.now_ms()),
@@ -93,6 +89,29 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
             || queue.may_drop_below(context.offsets.end, context),
         ..summary
     }
+}
+
+/// The consumers, with the members that a dispatcher has named in its place.
+fn list_consumers(queue: &Queue) -> Vec<ConsumerSummary> {
+    let all = &queue.consumers.all;
+    let is_waiting = |id: ConsumerId| queue.pulls.oldest_of(Some(id)).is_some();
+    let known = all.iter().filter(|(_, consumer)| consumer.members_count == 0).map(|(id, consumer)| {
+        let is_idle_member = consumer.held_count == 0 && consumer.dispatcher.is_some_and(is_waiting);
+        ConsumerSummary {
+            label: consumer.label.clone(),
+            locked_count: consumer.held_count,
+            is_waiting: is_waiting(*id) || is_idle_member,
+        }
+    });
+    let named = all.iter().flat_map(|(id, dispatcher)| {
+        let unknown = dispatcher.members.iter().filter(|member| !all.contains_key(&member.consumer));
+        unknown.map(|member| ConsumerSummary {
+            label: member.label.clone(),
+            locked_count: 0,
+            is_waiting: is_waiting(*id),
+        })
+    });
+    known.chain(named).take(CONSUMERS_LISTED_MAX_COUNT).collect()
 }
 
 pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>) -> Peeked {

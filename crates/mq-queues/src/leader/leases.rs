@@ -16,7 +16,9 @@ use super::kept_locks::time_left_ms;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Owner, TakenRecord};
 use mq_model::api::{Error, invalid};
-use mq_model::queues::{ConsumerId, LEASE_MS, LossCause, LostLock, Presence, Pull, Role, Session, Token};
+use mq_model::queues::{
+    ConsumerId, LEASE_MS, LossCause, LostLock, Prefetch, Presence, Pull, Role, Session, Token,
+};
 use mq_types::{Offset, planted};
 use std::collections::BTreeMap;
 
@@ -45,9 +47,20 @@ pub(super) fn renew(
     consumer.losses.confirm(is_reply_lost);
     consumer.follows_locks = presence.follows_locks;
     consumer.has_other_records = presence.has_other_records;
+    if !presence.members.is_empty() {
+        consumer.members = presence.members;
+    }
     if last_sequence.is_none() {
         consumer.label = presence.label;
         presence.session.into_iter().for_each(|session| queue.consumers.set_session(id, session));
+    }
+    queue.consumers.set_dispatching(id, presence.members_count, presence.dispatcher);
+    if let Some(dispatcher) = presence.dispatcher
+        && pull.records_max > 0
+        && queue.pulls.oldest_of(Some(dispatcher)).is_none()
+    {
+        let prefetch = Prefetch { records: presence.rival_credit, bytes: u64::MAX, ..Prefetch::default() };
+        queue.consumers.set_prefetch(dispatcher, prefetch);
     }
     for token in last_locks {
         if is_reply_lost && queue.lock_of(token).is_some() {

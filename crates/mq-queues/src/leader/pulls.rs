@@ -17,8 +17,8 @@ use crate::failures::{further_attempt, is_final_delivery};
 use crate::isolation::may_share_batch;
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Change, ConsumerId, Delivery, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled, Reply, Role,
-    Token,
+    Change, ConsumerId, Delivery, IDLE_WAIT_MS_MAX, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled,
+    Reply, Role, Token,
 };
 use mq_types::{BrokerId, Index, Offset};
 
@@ -46,6 +46,7 @@ impl Queue {
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);
         let has_session = pull.presence.as_ref().is_some_and(|presence| presence.session.is_some());
+        let has_local_rival = pull.presence.as_ref().is_some_and(|presence| presence.rival_credit > 0);
         let is_heard = pull.presence.take().map_or(Ok(true), |it| leases::renew(self, it, &pull, context))?;
         self.used_at_ms = context.now_ms();
         // A session that ends must first make itself known, or its restored locks would wait for it.
@@ -68,6 +69,11 @@ impl Queue {
             context.reply(id, Reply::Pulled(pulled));
             return Ok(None);
         }
+
+        let is_of_holder =
+            role == Some(Role::Holder) && known.is_some_and(|known| known.dispatcher.is_none());
+        let is_idle = known.is_some_and(|known| known.held_count == 0);
+        let wait_ms = pull.wait_ms.min(if is_idle { IDLE_WAIT_MS_MAX } else { PULL_WAIT_MS_MAX });
         if self.pulls.len() >= WAITING_PULLS_MAX_COUNT + self.consumers.all.len() {
             self.end_pull(None, context);
         }
@@ -75,7 +81,10 @@ impl Queue {
             (pull.records_max.min(PULL_RECORDS_MAX_COUNT), pull.prefetch.unwrap_or_default());
         let credit = prefetch.records.min(PULL_RECORDS_MAX_COUNT.into()).max(records_max.into());
         match consumer {
-            Some(consumer) => self.consumers.set_asked(consumer, records_max),
+            Some(consumer) => {
+                self.consumers.set_asked(consumer, records_max);
+                self.consumers.prolong_lease(consumer, wait_ms.saturating_sub(PULL_WAIT_MS_MAX).into());
+            }
             None if records_max > 0 => self.credit.caller_came(),
             None => {}
         }
@@ -85,7 +94,8 @@ impl Queue {
             id,
             consumer,
             priority,
-            is_of_holder: role == Some(Role::Holder),
+            is_of_holder,
+            has_local_rival,
             revision: prefetch.revision,
             records_max,
             anonymous_credit: if consumer.is_none() { credit } else { 0 },
@@ -94,7 +104,7 @@ impl Queue {
             keeps_locks: pull.keeps_locks,
             is_whole_batch: pull.is_whole_batch,
             broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
-            deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
+            deadline_ms: context.now_ms() + u64::from(wait_ms),
             arrival_end: context.offsets.end,
             last_return,
         });
@@ -115,7 +125,7 @@ impl Queue {
             self.waiting.note_empty_poll(context.now_ms());
         }
         match pull.consumer {
-            Some(consumer) => self.consumers.set_asked(consumer, 0),
+            Some(consumer) => self.consumers.pull_ended(consumer, context.now_ms()),
             None if pull.records_max == 0 && pulled.has_more => {
                 self.credit.expect_caller(pull.anonymous_credit, context.now_ms());
             }
@@ -175,9 +185,11 @@ impl Queue {
                 let has_turn = left > 0 && is_receiver && pull.last_return <= context.applied;
                 let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), context)).flatten();
                 if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, context)) {
+                    let delivered_count = pulled.deliveries.len() as u64;
+                    let available_count = left.saturating_sub(delivered_count).min(share);
                     // A pull that only asks comes back for records, so no more of them are woken than there are.
-                    left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
-                    self.answer(rank, pulled, context);
+                    left = left.saturating_sub(delivered_count.max(pulled.has_more.into()));
+                    self.answer(rank, Pulled { available_count, ..pulled }, context);
                 }
             }
             // If this priority had no records and its credit is as it was, the lower ones have none either.
@@ -299,7 +311,7 @@ impl Queue {
 
         let has_room = pull.records_max == 0 || deliveries.len() < pull.records_max as usize;
         if let Some(head) = next.filter(|head| has_room && head.known.was_delivered) {
-            self.retries.offer(head.offset, identity, context.now_ms());
+            self.retries.offer(head.offset, identity, pull.consumer, context.now_ms());
         }
 
         if let [only] = deliveries.as_slice()
@@ -342,7 +354,7 @@ impl Queue {
         let is_passed_over = head.known.was_delivered
             && !pull.is_of_holder
             && identity.is_some_and(|who| {
-                let has_rival = self.pulls.count_of(pull.priority) > 1;
+                let has_rival = pull.has_local_rival || self.pulls.count_of(pull.priority) > 1;
                 self.retries.passes_over(head.offset, who, has_rival, context.now_ms())
             });
         (!is_passed_over).then_some(head)

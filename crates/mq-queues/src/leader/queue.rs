@@ -189,15 +189,30 @@ impl Queue {
         queue
     }
 
-    pub(super) fn configure(&mut self, listed: &QueueOfTopic, backlog: &QueueBacklog, now_ms: u64) {
+    pub(super) fn configure(&mut self, listed: &QueueOfTopic, context: &mut TurnContext<'_>) {
         // Counting earlier idle time would delete the queue before an operator could correct a wrong limit.
         if self.config.idle_ms_max != listed.config.idle_ms_max {
-            self.used_at_ms = now_ms;
+            self.used_at_ms = context.now_ms();
+        }
+
+        // An idle consumer's pull would keep the old duration for its next locks.
+        if self.config.lock_ms != listed.config.lock_ms {
+            for id in Vec::from_iter(self.pulls.iter().filter_map(|pull| pull.consumer)) {
+                self.end_pull(Some(id), context);
+            }
         }
 
         let has_new_filter = self.filter.follow(listed);
         if std::mem::replace(&mut self.config, listed.config) != listed.config || has_new_filter {
-            self.rebuild(backlog);
+            self.rebuild(context.backlog(self.id));
+        }
+    }
+
+    /// Notes that the subscribers have been there until this turn. An idle queue has no turns.
+    pub(super) fn note_subscribers(&mut self, now_ms: u64) {
+        if self.consumers.subscribers_count > 0 {
+            self.used_at_ms = now_ms;
+            self.subscribed_at_ms = self.subscribed_at_ms.map(|_| now_ms);
         }
     }
 
@@ -407,13 +422,21 @@ impl Queue {
 
     /// When time alone may give the queue something to do.
     pub(super) fn alarm(&self) -> Alarm {
-        let is_in_use =
-            !self.pulls.is_empty() || !self.consumers.all.is_empty() || self.credit.expects_callers();
-        if is_in_use || self.scan_pause.is_some() || !self.keeper.changed.is_empty() {
+        let has_consumers = !self.pulls.is_empty() || !self.consumers.all.is_empty();
+        let is_empty = self.is_read_far_enough
+            && self.lookahead.known_count == 0
+            && self.taken.len() == 0
+            && self.filter.aside.is_empty();
+        let is_in_use = (has_consumers && !is_empty) || self.credit.expects_callers();
+        let has_work =
+            self.scan_pause.is_some() || self.lookahead.has_woken() || !self.keeper.changed.is_empty();
+        if is_in_use || has_work {
             return Alarm::NOW;
         }
         let wish_ends_ms = self.filter.wishes.next_expiry_ms();
         let timeouts = [
+            self.pulls.next_deadline_ms(),
+            self.consumers.next_lease_end_ms(),
             self.drops_from_ms,
             self.abandoned_at_ms(),
             self.taken.next_expiry_ms,

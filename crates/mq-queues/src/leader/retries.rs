@@ -6,6 +6,7 @@
 //! reserved only once and briefly. Nothing here is logged.
 
 use super::consumers::Identity;
+use mq_model::queues::ConsumerId;
 use mq_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,6 +18,8 @@ const REMEMBERED_MAX_COUNT: usize = 8_192;
 
 struct Retry {
     last_holder: Identity,
+    /// The dispatcher of the last holder. It may ask for that member alone, and tells of others with the member's pull.
+    dispatcher: Option<ConsumerId>,
     reserved_until_ms: Option<u64>,
 }
 
@@ -29,11 +32,11 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    pub(super) fn note(&mut self, offset: Offset, last_holder: Identity) {
+    pub(super) fn note(&mut self, offset: Offset, last_holder: Identity, dispatcher: Option<ConsumerId>) {
         if self.records.len() >= REMEMBERED_MAX_COUNT {
             self.records.pop_first();
         }
-        self.records.insert(offset, Retry { last_holder, reserved_until_ms: None });
+        self.records.insert(offset, Retry { last_holder, dispatcher, reserved_until_ms: None });
     }
 
     pub(super) fn forget(&mut self, offsets: Range<Offset>) {
@@ -63,8 +66,17 @@ impl Retries {
     }
 
     /// A caller with room was told that this record is ready, and will come for it.
-    pub(super) fn offer(&mut self, offset: Offset, who: Option<Identity>, now_ms: u64) {
-        if let Some(retry) = self.records.get_mut(&offset).filter(|retry| Some(retry.last_holder) != who) {
+    pub(super) fn offer(
+        &mut self,
+        offset: Offset,
+        who: Option<Identity>,
+        id: Option<ConsumerId>,
+        now_ms: u64,
+    ) {
+        if let Some(retry) = self.records.get_mut(&offset)
+            && Some(retry.last_holder) != who
+            && (id.is_none() || retry.dispatcher != id)
+        {
             retry.reserved_until_ms.get_or_insert(now_ms + RESERVED_MS);
         }
     }

@@ -14,6 +14,8 @@ pub(super) struct WaitingPull {
     pub(super) priority: i32,
     /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
     pub(super) is_of_holder: bool,
+    /// Whether its consumer's dispatcher has another member with room.
+    pub(super) has_local_rival: bool,
     /// The revision of the prefetch that the pull has come with.
     pub(super) revision: u64,
     pub(super) records_max: u32,
@@ -128,6 +130,10 @@ impl WaitingPulls {
     /// The pulls whose deadlines have come.
     pub(super) fn overdue(&self, now_ms: u64) -> BTreeSet<Rank> {
         self.by_deadline.iter().map_while(|&(at_ms, rank)| (at_ms <= now_ms).then_some(rank)).collect()
+    }
+
+    pub(super) fn next_deadline_ms(&self) -> Option<u64> {
+        self.by_deadline.first().map(|(at_ms, _)| *at_ms)
     }
 
     /// The pulls that may get records while this is the queue's single consumer.

@@ -1,13 +1,15 @@
-//! The tasks of one partition of a consumer: one pulls, and one sends acks while there are any.
+//! The tasks of one partition of a consumer: one pulls, and one sends acks while there are any. A feed with a dispatcher has no
+//! task that pulls, and one that keeps its lease while it holds locks.
 
 use super::{ConsumerLocks, Shared, State};
 use crate::api::Error;
-use crate::queueing::{Credit, LockOrigin, Locked, QueuePartition, ResolvedQueue};
+use crate::queueing::{Credit, LockOrigin, Locked, PULL_TIME_MAX, QueuePartition};
 use mq_model::config::QueueConfig;
-use mq_model::queues::{Ack, LEASE_MS, Operation, PrefetchChange, Pull, Pulled, Verdict};
+use mq_model::queues::{Ack, Operation, PrefetchChange, Pull, Pulled, Verdict};
 use mq_node::{NO_LEADER, RETRY_PAUSE, jittered};
 use mq_queues::client::consumer::{AckResult, FeedId};
 use mq_queues::client::credit::PULL_BYTES_MAX;
+use mq_queues::client::dispatcher::Grant;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +19,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// How often a get asks a leader that cannot tell yet whether its queue is empty. Each pull waits 1.5 s for that.
 const GET_PULLS_MAX_COUNT: usize = 20;
-/// After this long without a reply a pull is given up, in time to keep the lease at another leader.
-const PULL_TIME_MAX: Duration = Duration::from_millis(LEASE_MS * 6 / 10);
 
 pub(super) struct Feed {
     pub(super) id: FeedId,
@@ -30,6 +30,8 @@ pub(super) struct Feed {
     /// For a holder: whether the leader has last said that records are ready, and whether a task waits for it to say so.
     has_ready: AtomicBool,
     is_watching: AtomicBool,
+    /// For a feed with a dispatcher: whether a task keeps its lease.
+    is_leased: AtomicBool,
 }
 
 /// Credit that is set aside for a pull. Dropping it gives it back.
@@ -44,20 +46,67 @@ impl Drop for Reserved<'_> {
 
 impl Feed {
     pub(super) fn new(of: QueuePartition, id: FeedId) -> Feed {
-        let [is_telling_prefetch, has_ready, is_watching] = Default::default();
-        Feed { id, of, pulling: tokio::sync::Mutex::default(), is_telling_prefetch, has_ready, is_watching }
+        Feed {
+            id,
+            of,
+            pulling: tokio::sync::Mutex::default(),
+            is_telling_prefetch: AtomicBool::new(false),
+            has_ready: AtomicBool::new(false),
+            is_watching: AtomicBool::new(false),
+            is_leased: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn spawn(self: Arc<Self>, shared: &Arc<Shared>) {
-        let (shared, runtime) = (Arc::clone(shared), &shared.runtime);
-        runtime.spawn(async move {
-            // Pinned here and in `run`: `run_until_cancelled` takes twice the memory of the future that it is given.
-            let run = pin!(async {
-                let error = self.run(&shared).await;
-                shared.change(|state| _ = state.consumer.failure.get_or_insert(error));
-            });
-            shared.closed.run_until_cancelled(run).await;
+        if shared.state.lock().consumer.is_dispatched(self.id) {
+            return self.lease_while_needed(shared, true);
+        }
+        let own = Arc::clone(shared);
+        shared.spawn_until_closed(async move { Err(self.run(&own).await) });
+    }
+
+    /// Whether a feed with a dispatcher must keep its leader informed.
+    fn needs_member_lease(&self, state: &mut State, now_ms: u64) -> bool {
+        state.consumer.is_dispatched(self.id) && state.consumer.needs_lease(self.id, now_ms)
+    }
+
+    /// Starts the task that keeps the lease of a feed with a dispatcher. With `is_unsure`, the last pull may have had no reply,
+    /// and only another one makes the leader take its records back.
+    fn lease_while_needed(self: &Arc<Self>, shared: &Arc<Shared>, is_unsure: bool) {
+        let is_needed = self.needs_member_lease(&mut shared.state.lock(), shared.now_ms());
+        if !is_needed || self.is_leased.swap(true, Ordering::Relaxed) {
+            return;
+        }
+
+        let feed = Arc::clone(self);
+        let own = Arc::clone(shared);
+        shared.spawn_until_closed(async move {
+            if is_unsure {
+                Box::pin(feed.renew_lease(&own)).await?;
+            }
+            loop {
+                feed.keep_lease(&own).await?;
+                // Locked until the flag is cleared, so that a later pull starts a task of its own.
+                let mut state = own.state.lock();
+                if !feed.needs_member_lease(&mut state, own.now_ms()) {
+                    feed.is_leased.store(false, Ordering::Relaxed);
+                    return Ok(());
+                }
+            }
         });
+    }
+
+    /// Pulls what the feed's dispatcher has granted; `None`: the consumer has no room any more.
+    pub(super) async fn pull_granted(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        grant: &Grant,
+    ) -> Option<Result<Pulled, Error>> {
+        let pull = self.demand(&mut shared.state.lock(), Some(grant))?;
+        let _reserved = Reserved(shared, self.id);
+        let pulled = self.pull(shared, &pull, true).await;
+        self.lease_while_needed(shared, pulled.is_err());
+        Some(pulled)
     }
 
     async fn run(&self, shared: &Arc<Shared>) -> Error {
@@ -71,11 +120,10 @@ impl Feed {
             };
             match pulled {
                 Ok(()) => {}
-                Err(error) if may_retry(shared, &error) => sleep(jittered(RETRY_PAUSE)).await,
+                Err(error) if shared.session.parts.queues.may_retry(&error) => {
+                    sleep(jittered(RETRY_PAUSE)).await
+                }
                 Err(error) => return error,
-            }
-            if self.of.partition == 0 {
-                self.follow_partitions(shared);
             }
         }
     }
@@ -93,7 +141,7 @@ impl Feed {
                     Some(credit) => credit.until_room().await,
                     None => None,
                 };
-                if let Some(pull) = self.demand(&mut shared.state.lock()) {
+                if let Some(pull) = self.demand(&mut shared.state.lock(), None) {
                     return pull;
                 }
             }
@@ -108,13 +156,17 @@ impl Feed {
     }
 
     /// The next pull for records; `None`: another feed has taken the room.
-    fn demand(&self, state: &mut State) -> Option<Pull> {
+    fn demand(&self, state: &mut State, grant: Option<&Grant>) -> Option<Pull> {
         if !state.can_take() {
             return None;
         }
         let count_max = state.consumer_locks.as_ref().map_or(u64::MAX, ConsumerLocks::pull_records_max);
         let reserve = |count| state.shared_credit.as_ref().map_or(count, |shared| shared.reserve(count));
-        let pull = state.consumer.pull_records(self.id, |count| reserve(count.min(count_max)));
+        let reserve = |count: u64| reserve(count.min(count_max));
+        let pull = match grant {
+            Some(grant) => state.consumer.pull_granted(self.id, grant, reserve),
+            None => state.consumer.pull_records(self.id, reserve),
+        };
         state.count_locks();
         pull
     }
@@ -134,7 +186,7 @@ impl Feed {
         let is_needed = shared.change(|state| state.consumer.needs_lease(self.id, shared.now_ms()));
         // Until it has succeeded: a new leader waits only briefly for the locks of its predecessor.
         while is_needed && let Err(error) = self.announce(shared).await {
-            if !may_retry(shared, &error) {
+            if !shared.session.parts.queues.may_retry(&error) {
                 return Err(error);
             }
             sleep(jittered(RETRY_PAUSE)).await;
@@ -154,7 +206,12 @@ impl Feed {
     /// Tells the leader a new prefetch in the background. If that fails, the next pull tells it. One request is in flight
     /// at a time, or a client could fill the memory by changing its prefetch.
     pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Arc<Shared>) {
-        if !shared.cancelled.is_cancelled() && !self.is_telling_prefetch.swap(true, Ordering::Relaxed) {
+        let is_known =
+            !shared.state.lock().consumer.is_dispatched(self.id) || self.is_leased.load(Ordering::Relaxed);
+        if is_known
+            && !shared.cancelled.is_cancelled()
+            && !self.is_telling_prefetch.swap(true, Ordering::Relaxed)
+        {
             shared.runtime.spawn(self.send_prefetches(Arc::clone(shared)));
         }
     }
@@ -240,9 +297,10 @@ impl Feed {
                 let is_stopping = shared.session.parts.queues.interrupts_consumers();
                 let mut pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
                 pull.lock_ms = self.hold_ms(shared).unwrap_or(pull.lock_ms);
-                shared.session.queues().pull_for(&self.of, pull)
+                let patience = shared.session.parts.queues.limit_wait(&self.of, &mut pull);
+                timeout(patience, shared.session.queues().pull_for(&self.of, pull))
             };
-            let pulled = timeout(PULL_TIME_MAX, reply).await;
+            let pulled = reply.await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;
             shared.change(|state| {
                 // Nobody would take the records any more, so the reply counts as lost.
@@ -265,22 +323,6 @@ impl Feed {
             }
         }
         Err(NO_LEADER)
-    }
-
-    /// Starts feeds for the partitions that the topic has got since.
-    fn follow_partitions(&self, shared: &Arc<Shared>) {
-        let (image, known) = (shared.session.node().images.current(), &self.of.queue);
-        let topic = image
-            .topics
-            .get(&known.topic.id)
-            .filter(|topic| topic.partitions.len() > known.topic.partitions.len());
-        let Some(queue) = topic.map(|topic| ResolvedQueue { topic: Arc::clone(topic), ..known.clone() })
-        else {
-            return;
-        };
-        if !shared.state.lock().feeds.contains_key(&(known.id, queue.topic.partitions.len() as u32 - 1)) {
-            queue.partitions().filter_map(|of| shared.add_feed(of)).for_each(|feed| feed.spawn(shared));
-        }
     }
 
     pub(super) fn acknowledge(
@@ -315,8 +357,4 @@ impl Feed {
             }
         }
     }
-}
-
-fn may_retry(shared: &Shared, error: &Error) -> bool {
-    error.reason().is_transient() && shared.session.node().check_running().is_ok()
 }

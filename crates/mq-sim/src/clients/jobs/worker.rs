@@ -39,6 +39,8 @@ const POISON_ONE_IN: u64 = 37;
 /// Those workers keep one in so many suspects for longer than an isolation may last.
 const SLOW_SUSPECTS_ONE_IN: u64 = 3;
 const SLOW_SUSPECT_US: u64 = 3_000_000;
+/// One in so many consumers is a member of a dispatcher.
+const MEMBERS_ONE_IN: u64 = 4;
 /// The longest job of a worker with a session, in microseconds.
 const LONG_JOB_US_MAX: u64 = 15_000_000;
 
@@ -174,10 +176,16 @@ impl Jobs {
             false => 0,
         };
         let has_backoff = self.options.queues[queue].backoff_ms > 0;
+        let feed = consumer.add_feed(id, format!("worker {}", id.number), has_backoff);
+        // The topic has one partition, so a member decides for itself when to pull.
+        let may_be_member = records != GREEDY_CREDIT && !self.options.queues[queue].has_single_consumer;
+        if may_be_member && id.number.is_multiple_of(MEMBERS_ONE_IN) {
+            consumer.set_dispatcher(feed, Some(ConsumerId { number: u64::MAX, ..id }));
+        }
         Worker {
             id,
             queue,
-            feed: consumer.add_feed(id, format!("worker {}", id.number), has_backoff),
+            feed,
             consumer,
             is_anonymous: !is_consumer,
             is_stalled,
