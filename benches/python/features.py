@@ -49,7 +49,7 @@ FEATURES = [
 
 #: For each library, the commands that build its program and the one that runs it, all in BUILD.
 CLIENTS: dict[str, tuple[list[str], str]] = {
-    "go": (["go build -buildvcs=false -o bin/ ."], "bin/features"),
+    "go": (["go build -buildvcs=false -o bin/ ./..."], "bin/features"),
     "node": (JOBS_CLIENTS["node"][0], "node node/build/features.js"),
     "java": (JOBS_CLIENTS["java"][0], "java -cp java/target/classes:java/target/dependency/* Features"),
     "python": (["python3 -m venv venv", "venv/bin/pip install --quiet ../../proto/python"], "venv/bin/python features.py"),

@@ -45,7 +45,8 @@ const MAVEN: Tool = tool(
 
 /// The Go, Java and TypeScript under these paths can be compiled only with a client library. So they get only the tools that
 /// read one file here, and the step `languages`, which builds the libraries, runs `go vet`, `javac -Xlint` and `tsc` on them.
-const LIBRARY_PROJECTS: [&str; 11] = [
+const LIBRARY_PROJECTS: [&str; 12] = [
+    "benches/features/growth/",
     "benches/features/java/",
     "benches/features/main.go",
     "benches/features/node/",

@@ -59,7 +59,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             "go vet -C ../../go ./...",
             "go vet -C ../../go/mqotel .",
             "go test -C ../../go ./...",
-            "go vet -C ../../../benches/features .",
+            "go vet -C ../../../benches/features ./...",
             "go vet -C ../../../benches/jobs .",
             // The committed stubs must be those of the present `.proto` files.
             "cp -r ../../go/v1 ../../go/committed",
