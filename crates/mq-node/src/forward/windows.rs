@@ -15,7 +15,8 @@ const PRODUCE_BYTES_MAX: u32 = 32 << 20;
 const PRODUCE_BYTES_MIN: u32 = 4 << 10;
 /// Fetches are few, because each answer may have `Limits::fetch_bytes_max`.
 const FETCHES_MAX_COUNT: u32 = 8;
-/// A broker has one long poll for each partition that is read, and one pull for each partition of each consumer.
+/// A broker has one long poll for each partition that is read, and one pull for each partition of a queue, or for
+/// each consumer with a single partition.
 const POLLS_MAX_COUNT: u32 = 32_768;
 /// Calls that wait for a quorum, which may take seconds.
 const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
