@@ -59,6 +59,14 @@ pub enum Effect {
     /// Compact a log, away from the shard's thread, and report [`crate::Input::Compaction`]. A replica orders no other
     /// pass before this one has ended.
     Compact(CompactionOrder),
+    /// Run this replica's pass of compaction before all that are not hurried, because the healing of a replica waits for it.
+    /// The shell may end another pass for that, as failed. The pass may have ended already.
+    HurryCompaction {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
     /// Scrub a replica's log and its snapshot at once, report each find as [`crate::Input::Damaged`], and end with
     /// [`crate::Input::Verified`], even if the scrub fails.
     Verify {

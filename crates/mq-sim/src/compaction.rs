@@ -10,7 +10,7 @@ use mq_engine::Input;
 use mq_log::compaction::{CompactionError, Compactor, CompactorOptions};
 use mq_log::{MemDisk, ReadError};
 use mq_types::compaction::{CompactionOrder, CompactionReport};
-use mq_types::{Offset, QuorumId};
+use mq_types::{Offset, QuorumId, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// More than any batch has.
@@ -65,6 +65,16 @@ impl CompactionOptions {
     pub(crate) fn start(&self, seed: u64) -> Compaction {
         let seed = std::array::from_fn(|at| seed.to_le_bytes()[at % 8]);
         Compaction { compactor: Compactor::new(self.limits, seed), waiting: VecDeque::new() }
+    }
+}
+
+impl Compaction {
+    /// Makes this replica's pass the next one, if the pass has not begun.
+    pub(crate) fn hurry(&mut self, quorum: QuorumId, replica: ReplicaId) {
+        let at = self.waiting.iter().position(|order| order.quorum == quorum && order.replica == replica);
+        if let Some(order) = at.and_then(|at| self.waiting.remove(at)) {
+            self.waiting.push_front(order);
+        }
     }
 }
 

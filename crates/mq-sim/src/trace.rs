@@ -47,6 +47,7 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::Image(image) => [broker, image.revision.0, image.topics.len() as u64, 0, 0, 6],
         Effect::ReplicaDeleted { quorum } => [broker, quorum.0, 0, 0, 0, 8],
         Effect::Compact(order) => [broker, order.quorum.0, order.through.0, order.tombstones_below.0, 0, 12],
+        Effect::HurryCompaction { quorum, .. } => [broker, quorum.0, 0, 0, 0, 33],
         Effect::Scan(scan) => {
             [broker, scan.quorum.0, scan.queue, scan.locations.start.0, scan.locations.end.0, 13]
         }

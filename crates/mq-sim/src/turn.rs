@@ -186,6 +186,9 @@ impl Broker {
             Effect::Compact(order) => {
                 process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
             }
+            Effect::HurryCompaction { quorum, replica } => {
+                process.compaction.as_mut().expect("this run compacts").hurry(quorum, replica);
+            }
             Effect::Publish { quorum, view } => {
                 context.history.published(context.queue.now_us(), quorum, &view);
                 if let Some(archive) = &mut context.archive {

@@ -52,6 +52,8 @@ pub(super) struct Compaction {
     /// A damaged replica waits until this log is clean up to here.
     awaited_end: Offset,
     pub(super) is_running: bool,
+    /// True if the shell has been told that healing waits for the running pass.
+    is_hurried: bool,
     retry_pause_ms: u64,
     retry_at_ms: u64,
 }
@@ -80,6 +82,15 @@ impl Compaction {
     /// Makes a pass due until the log is clean up to this offset, however few of its records are dirty.
     pub(super) fn catch_up_to(&mut self, end_offset: Offset) {
         self.awaited_end = self.awaited_end.max(end_offset);
+    }
+
+    /// Tells the shell, once for each pass, that healing waits for the pass. A broker compacts one log at a time, so the pass
+    /// could otherwise wait for hours behind those of other topics.
+    pub(super) fn hurry(&mut self, core: &Core, turn: &mut Turn) {
+        if self.is_running && !self.is_hurried {
+            self.is_hurried = true;
+            turn.push(Effect::HurryCompaction { quorum: core.quorum, replica: core.replica });
+        }
     }
 
     /// Makes the log dirty again from this offset on, because removed values are about to return to it.
@@ -225,6 +236,9 @@ impl Compaction {
                         .min(MERGED_BYTES_MAX),
                     merged_ms_max: retention::segment_ms_max(topic),
                 }));
+                if awaited_end > clean.end_offset {
+                    self.hurry(core, turn);
+                }
             }
         }
     }
@@ -245,12 +259,15 @@ impl Compaction {
                 core.writes.next_write().swap = Some(swap);
             }
             CompactionReport::Finished(clean) => {
-                (self.is_running, self.retry_pause_ms) = (false, 0);
+                self.is_running = false;
+                self.is_hurried = false;
+                self.retry_pause_ms = 0;
                 self.state.clean = clean;
                 core.writes.next_write().compaction = Some(self.state);
             }
             CompactionReport::Failed => {
                 self.is_running = false;
+                self.is_hurried = false;
                 self.retry_pause_ms = RETRY_BACKOFF.next_ms(self.retry_pause_ms);
                 self.retry_at_ms = turn.now.monotonic_ms + self.retry_pause_ms;
             }

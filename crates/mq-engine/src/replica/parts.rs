@@ -178,7 +178,7 @@ impl Replica {
         };
         step(&mut self.healing, &mut context);
 
-        let HealingTurn { status, orders, .. } = context;
+        let HealingTurn { status, orders, turn, .. } = context;
         for order in orders {
             match order {
                 Order::Mark(health) => self.core.writes.next_write().health = Some(health),
@@ -197,7 +197,11 @@ impl Replica {
                     }
                 }
                 Order::DirtyFrom(offset) => self.compaction.fall_back_to(offset, &mut self.core.writes),
-                Order::CompactUpTo(offset) => self.compaction.catch_up_to(offset),
+                Order::CompactUpTo(offset) => {
+                    self.compaction.catch_up_to(offset);
+                    self.compaction.hurry(&self.core, turn);
+                }
+                Order::HurryCompaction => self.compaction.hurry(&self.core, turn),
                 Order::ResumeCompaction => self.compaction.end_pause(),
             }
         }

@@ -130,6 +130,11 @@ impl Scene {
         self.cluster.brokers[at].events.iter().filter(|event| is_counted(event)).count()
     }
 
+    /// Lets the compaction of other logs take all of a broker's time from now on.
+    fn occupy_compactor(&mut self, at: usize) {
+        self.cluster.brokers[at].shards[0].passes.as_mut().expect("they run").is_compactor_busy = true;
+    }
+
     /// How many passes of healing a broker has begun, and how many entries it has supplied them with.
     fn work(&self, at: usize) -> (u8, usize) {
         let passes = self.cluster.brokers[at].shards[0].passes.as_ref().expect("they run");
@@ -276,6 +281,7 @@ fn a_source_that_is_less_compacted_catches_up_first() {
     (1..3).for_each(|at| scene.report(at, Input::ClockSkew { is_skewed: true }));
     scene.cluster.pass(14_000);
     assert_eq!([0, 1, 2].map(|at| scene.batches(at).len()), [1, 10, 10]);
+    (1..3).for_each(|at| scene.occupy_compactor(at));
     let (disk, segment) = (&scene.cluster.disks[0], scene.files(0, ".seg").into_iter().min());
     let segment = segment.expect("there is one");
     let bytes = disk.bytes(&segment).expect("it exists");
@@ -285,6 +291,18 @@ fn a_source_that_is_less_compacted_catches_up_first() {
     scene.scrub_and_pass(4_000);
     scene.assert_whole();
     assert_eq!((scene.batches(0).len(), scene.work(0).1), (1, 9));
+}
+
+#[test]
+fn a_damaged_replica_does_not_wait_for_the_compaction_of_other_logs() {
+    let mut scene = Scene::with(&[("cleanup.policy", "compact")]);
+    scene.occupy_compactor(0);
+    scene.cluster.pass(14_000);
+    assert_eq!([0, 1, 2].map(|at| scene.batches(at).len()), [10, 1, 1]);
+
+    scene.flip(0, 9);
+    scene.scrub_and_pass(4_000);
+    scene.assert_whole();
 }
 
 #[test]

@@ -13,6 +13,9 @@ pub(crate) struct Passes {
     compactor: Compactor<MemDisk>,
     /// Whether a pass of compaction that is ordered makes no progress.
     pub(crate) is_compaction_paused: bool,
+    /// True if other logs keep the compactor busy for ever, so that only a hurried pass makes progress.
+    pub(crate) is_compactor_busy: bool,
+    is_hurried: bool,
     /// How many passes of healing were ordered.
     pub(crate) ordered_count: u8,
     /// How many entries they were supplied with.
@@ -32,6 +35,8 @@ impl Passes {
             healing: BTreeMap::new(),
             compactor,
             is_compaction_paused: false,
+            is_compactor_busy: false,
+            is_hurried: false,
             ordered_count: 0,
             supplied_count: 0,
         }
@@ -57,7 +62,14 @@ impl Passes {
                 self.supplied_count += entries.as_ref().map_or(0, Vec::len);
                 pass.supply(entries);
             }
-            Effect::Compact(order) => self.compactor.begin(reader(order.quorum), order),
+            Effect::Compact(order) => {
+                self.is_hurried = false;
+                self.compactor.begin(reader(order.quorum), order);
+            }
+            Effect::HurryCompaction { .. } => {
+                assert!(!self.is_hurried, "a pass is hurried once");
+                self.is_hurried = true;
+            }
             other => panic!("not for a pass: {other:?}"),
         }
     }
@@ -76,6 +88,7 @@ impl Passes {
         }
         self.healing.retain(|_, pass| pass.state() != HealingState::Ended);
         while !self.is_compaction_paused
+            && (self.is_hurried || !self.is_compactor_busy)
             && let Some((quorum, replica)) = self.compactor.order().map(|order| (order.quorum, order.replica))
         {
             let step = self.compactor.step(0);

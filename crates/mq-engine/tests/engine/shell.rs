@@ -271,7 +271,11 @@ impl Broker {
                     self.views.remove(&quorum);
                 }
                 Effect::Event(event) => self.events.push(event),
-                Effect::Compact(_) | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {
+                Effect::Compact(_)
+                | Effect::HurryCompaction { .. }
+                | Effect::Verify { .. }
+                | Effect::Heal(_)
+                | Effect::Supply { .. } => {
                     self.shards[shard].order(effect);
                 }
                 Effect::Scan(scan) => {

@@ -9,14 +9,14 @@ use crate::shards::events;
 use crate::shards::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::shards::read_pacer::ReadPacer;
 use crate::shards::writer::Writer;
-use crate::upkeep::compaction;
+use crate::upkeep::compaction::{self, CompactionJob};
 use crate::upkeep::corrupt_ranges::CorruptRanges;
 use crate::upkeep::healing::HealingJob;
 use mq_engine::{Effect, Engine, Event, Input, LogReadId};
 use mq_log::{OsDisk, PersistError, ReadError, Reader};
 use mq_model::Now;
 use mq_model::api::{self, Reply, RequestId};
-use mq_types::compaction::{CompactionOrder, CompactionReport};
+use mq_types::compaction::CompactionReport;
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) struct Shard {
     pub(crate) peers: Arc<Peers>,
     pub(crate) security: Arc<Security>,
     pub(crate) read_pacer: Arc<ReadPacer>,
-    pub(crate) compaction_orders: SyncSender<CompactionOrder>,
+    pub(crate) compaction_orders: SyncSender<CompactionJob>,
     pub(crate) healing_jobs: Sender<HealingJob>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
@@ -171,6 +171,15 @@ impl Shard {
         self.inbox().push(scanned);
     }
 
+    /// Hands a job to the compaction thread. If too many arrive at once, a pass fails, and a hurried pass keeps its place.
+    fn compact(&self, job: CompactionJob) {
+        if self.compaction_orders.try_send(job.clone()).is_err()
+            && let CompactionJob::Pass(order) = job
+        {
+            compaction::tell_engine(&self.replicas.inboxes, &order, CompactionReport::Failed);
+        }
+    }
+
     /// Returns the results of the scans that were done at once.
     fn carry_out(&mut self, effects: Vec<Effect>) -> Vec<Input> {
         let (mut messages, mut to_wake, mut scans) = (Vec::new(), Vec::new(), Vec::new());
@@ -186,10 +195,9 @@ impl Shard {
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     self.spawn_read((quorum, replica), read, from..until, size_bytes_max);
                 }
-                Effect::Compact(order) => {
-                    if self.compaction_orders.try_send(order.clone()).is_err() {
-                        compaction::tell_engine(&self.replicas.inboxes, &order, CompactionReport::Failed);
-                    }
+                Effect::Compact(order) => self.compact(CompactionJob::Pass(order)),
+                Effect::HurryCompaction { quorum, replica } => {
+                    self.compact(CompactionJob::Hurry { quorum, replica })
                 }
                 Effect::Verify { quorum, replica } => self.heal(HealingJob::Verify { quorum, replica }),
                 Effect::Heal(order) => self.heal(HealingJob::Heal(order)),

@@ -1,4 +1,5 @@
-//! The thread that compacts logs, one at a time, in the order in which the engines ask for it.
+//! The thread that compacts logs, one at a time, in the order in which the engines ask for it. Passes for which the
+//! healing of a replica waits are *hurried*: they run first, and end a running pass that is not hurried.
 //!
 //! After each step it rests for a multiple of the time that the step took. So it takes a fixed share of one processor
 //! and of the disk's time, and slows down by itself when these are busy.
@@ -14,6 +15,7 @@ use mq_log::compaction::{CompactionError, Compactor, CompactorOptions};
 use mq_log::{OsDisk, ReadError};
 use mq_model::config::TopicConfig;
 use mq_types::compaction::{CompactionOrder, CompactionReport};
+use mq_types::{QuorumId, ReplicaId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -28,13 +30,65 @@ const SWAP_POLL: Duration = Duration::from_millis(2);
 /// The longest rest, for a step during which the process was paused or the disk hung.
 const REST_MAX: Duration = Duration::from_secs(5);
 
+/// What an engine asks of the compaction thread.
+#[derive(Clone)]
+pub(crate) enum CompactionJob {
+    Pass(CompactionOrder),
+    /// See [`mq_engine::Effect::HurryCompaction`].
+    Hurry {
+        quorum: QuorumId,
+        replica: ReplicaId,
+    },
+}
+
+/// The order in which passes run. Each replica has at most one pass.
+#[derive(Default)]
+struct Schedule {
+    hurried: VecDeque<CompactionOrder>,
+    ordinary: VecDeque<CompactionOrder>,
+    /// The replica of the running pass; `None`: that pass is hurried, and so never gives way.
+    interruptible: Option<(QuorumId, ReplicaId)>,
+}
+
+impl Schedule {
+    fn add(&mut self, job: CompactionJob) {
+        match job {
+            CompactionJob::Pass(order) => self.ordinary.push_back(order),
+            CompactionJob::Hurry { quorum, replica } => {
+                self.interruptible.take_if(|running| *running == (quorum, replica));
+                let at = self.ordinary.iter().position(|it| it.quorum == quorum && it.replica == replica);
+                self.hurried.extend(at.and_then(|at| self.ordinary.remove(at)));
+            }
+        }
+    }
+
+    fn begin_next(&mut self) -> Option<CompactionOrder> {
+        self.interruptible = None;
+        if let Some(order) = self.hurried.pop_front() {
+            return Some(order);
+        }
+
+        let order = self.ordinary.pop_front()?;
+        self.interruptible = Some((order.quorum, order.replica));
+        Some(order)
+    }
+
+    /// True if the running pass must end for a hurried one. Suspending it instead would need memory for a second key map.
+    fn must_give_way(&self) -> bool {
+        self.interruptible.is_some() && !self.hurried.is_empty()
+    }
+
+    fn waiting_count(&self) -> usize {
+        self.hurried.len() + self.ordinary.len()
+    }
+}
+
 /// The compactor, and everything that its thread needs to run it.
 pub(crate) struct Compaction {
     compactor: Compactor<OsDisk>,
     busy_percent_max: u32,
-    orders: Receiver<CompactionOrder>,
-    /// At most one for each replica.
-    waiting: VecDeque<CompactionOrder>,
+    orders: Receiver<CompactionJob>,
+    schedule: Schedule,
     replicas: Arc<Replicas>,
     corrupt_ranges: Arc<CorruptRanges>,
 }
@@ -45,7 +99,7 @@ impl Compaction {
         local: &Local,
         options: &Options,
         reserve_bytes: u64,
-    ) -> (Compaction, SyncSender<CompactionOrder>) {
+    ) -> (Compaction, SyncSender<CompactionJob>) {
         let limits = CompactorOptions {
             key_map_bytes_max: options.compaction.key_map_bytes_max,
             step_bytes_max: STEP_BYTES_MAX,
@@ -58,7 +112,7 @@ impl Compaction {
             compactor: Compactor::new(limits, rand::random()),
             busy_percent_max: options.compaction.busy_percent_max,
             orders,
-            waiting: VecDeque::new(),
+            schedule: Schedule::default(),
             replicas: Arc::clone(&local.replicas),
             corrupt_ranges: Arc::clone(&local.corrupt_ranges),
         };
@@ -67,11 +121,16 @@ impl Compaction {
 
     /// Runs until all shards have ended.
     pub(crate) fn run(mut self) {
-        while let Some(order) = self.waiting.pop_front().or_else(|| self.orders.recv().ok()) {
+        loop {
+            let Some(order) = self.schedule.begin_next() else {
+                let Ok(job) = self.orders.recv() else { return };
+                self.schedule.add(job);
+                continue;
+            };
             if !self.run_pass(&order) {
                 return;
             }
-            self.replicas.metrics.compaction_pending_logs.set(self.waiting.len() as i64);
+            self.replicas.metrics.compaction_pending_logs.set(self.schedule.waiting_count() as i64);
         }
     }
 
@@ -84,12 +143,12 @@ impl Compaction {
         self.compactor.begin(reader.clone(), order.clone());
         let (pass_began, busy_percent) = (Instant::now(), self.busy_percent_max.clamp(1, 100));
         while self.compactor.order().is_some() {
-            if !self.is_wanted(order) {
+            if !self.is_wanted(order) || self.schedule.must_give_way() {
                 self.compactor.cancel();
                 tell_engine(&self.replicas.inboxes, order, CompactionReport::Failed);
                 break;
             }
-            self.replicas.metrics.compaction_pending_logs.set(self.waiting.len() as i64 + 1);
+            self.replicas.metrics.compaction_pending_logs.set(self.schedule.waiting_count() as i64 + 1);
             let began = Instant::now();
             let step = self.compactor.step((began - pass_began).as_millis() as u64);
             let rest = (began.elapsed() * (100 - busy_percent) / busy_percent).min(REST_MAX);
@@ -123,7 +182,7 @@ impl Compaction {
         let until = Instant::now() + duration;
         loop {
             match self.orders.recv_timeout(until.saturating_duration_since(Instant::now())) {
-                Ok(order) => self.waiting.push_back(order),
+                Ok(job) => self.schedule.add(job),
                 Err(error) => return error == RecvTimeoutError::Timeout,
             }
         }
@@ -134,4 +193,49 @@ impl Compaction {
 pub(crate) fn tell_engine(inboxes: &Inboxes, order: &CompactionOrder, report: CompactionReport) {
     let CompactionOrder { quorum, replica, .. } = *order;
     inboxes.of(quorum).push([Input::Compaction { quorum, replica, report }]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use mq_types::outcomes::Outcomes;
+    use mq_types::{Index, Offset};
+
+    const REPLICA: ReplicaId = ReplicaId(1);
+
+    fn pass(quorum: u64) -> CompactionJob {
+        CompactionJob::Pass(CompactionOrder {
+            quorum: QuorumId(quorum),
+            replica: REPLICA,
+            dirty_from: Offset(0),
+            through: Index(1),
+            tombstones_below: Offset(0),
+            outcomes: Outcomes::default(),
+            merged_bytes_max: 1,
+            merged_ms_max: 1,
+        })
+    }
+
+    #[test]
+    fn a_hurried_pass_runs_next_and_ends_only_a_pass_that_is_not_hurried() {
+        let hurry = |quorum| CompactionJob::Hurry { quorum: QuorumId(quorum), replica: REPLICA };
+        let begin_next = |schedule: &mut Schedule| schedule.begin_next().map(|order| order.quorum.0);
+        let mut schedule = Schedule::default();
+        (11..=15).for_each(|quorum| schedule.add(pass(quorum)));
+        assert_eq!(begin_next(&mut schedule), Some(11));
+
+        schedule.add(hurry(99));
+        assert!(!schedule.must_give_way(), "that pass has ended already");
+        schedule.add(hurry(14));
+        assert!(schedule.must_give_way());
+        assert_eq!(begin_next(&mut schedule), Some(14));
+
+        schedule.add(hurry(13));
+        assert!(!schedule.must_give_way());
+        assert_eq!([begin_next(&mut schedule), begin_next(&mut schedule)], [Some(13), Some(12)]);
+
+        schedule.add(hurry(12));
+        schedule.add(hurry(15));
+        assert!(!schedule.must_give_way(), "the running pass was hurried after it had begun");
+    }
 }

@@ -23,6 +23,8 @@ pub(crate) enum Order {
     DirtyFrom(Offset),
     /// Compact the log up to this offset, for which a damaged replica waits.
     CompactUpTo(Offset),
+    /// Let the ordered pass of compaction overtake those of other logs: no segment is healed before it has ended.
+    HurryCompaction,
     /// Let compaction try again at once: a corrupt frame has left the log.
     ResumeCompaction,
 }

@@ -64,6 +64,10 @@ impl Healing {
     pub(super) fn heal_segments(&mut self, context: &mut HealingTurn<'_>) {
         let now_ms = context.turn.now.monotonic_ms;
         self.seal_if_damaged(context);
+        if context.is_compacting && !self.segments.is_empty() {
+            context.orders.push(Order::HurryCompaction);
+        }
+
         let is_busy = self.task.is_some() || context.is_compacting || context.core.writes.is_swapping();
         if is_busy {
             return;
