@@ -1,5 +1,7 @@
 //! The options of the controller.
 
+use mq_model::access::AccessLimits;
+
 /// The options of the controller. Every limit has a unit in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -27,6 +29,14 @@ pub struct Options {
     pub queue_partitions_max: u32,
     /// How large AMQP's topology may grow, in bytes.
     pub topology_bytes_max: usize,
+    /// How many virtual hosts a cluster may have.
+    pub hosts_max: usize,
+    /// How many policies all virtual hosts may have together. Every broker keeps their patterns compiled.
+    pub policies_max: usize,
+    /// How many groups may have configs.
+    pub configured_groups_max: usize,
+    /// How many users, roles, ACLs and permissions a cluster may have.
+    pub access: AccessLimits,
     /// The largest request that a broker accepts, in bytes: no topic may allow larger batches.
     pub request_bytes_max: u64,
 }
@@ -45,6 +55,10 @@ impl Default for Options {
             partitions_per_cluster_max: 100_000,
             queue_partitions_max: u32::MAX,
             topology_bytes_max: 8 << 20,
+            hosts_max: 10_000,
+            policies_max: 10_000,
+            configured_groups_max: 10_000,
+            access: AccessLimits::default(),
             request_bytes_max: 16 << 20,
         }
     }

@@ -109,7 +109,7 @@ fn plan_request(
             propose(cluster::rebalance(image, view, options, &sizes_bytes))
         }
         Request::ChangeAccess { change, .. } => {
-            image.access.validate(&change)?;
+            image.access.validate(&change, &options.access)?;
             propose(ClusterCommand::ChangeAccess(change))
         }
         Request::ChangeArchive { change, .. } => {

@@ -11,9 +11,6 @@ use mq_types::TopicId;
 use prost::Message;
 use std::collections::BTreeMap;
 
-/// How many groups may have configs.
-pub(crate) const GROUPS_MAX_COUNT: usize = 10_000;
-
 /// A limit on metadata that all users share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Limit {
@@ -38,7 +35,7 @@ impl Limit {
         match self {
             Limit::Partitions => options.partitions_per_cluster_max as usize,
             Limit::TopologyBytes => options.topology_bytes_max,
-            Limit::GroupConfigs => GROUPS_MAX_COUNT,
+            Limit::GroupConfigs => options.configured_groups_max,
             Limit::QueuesOf(_) => QUEUES_PER_TOPIC_MAX_COUNT,
         }
     }

@@ -1,6 +1,8 @@
 //! Determines the memory limit, and fits the allocator, the threads and the defaults of other keys to it.
 
 use crate::config::{Config, MEMORY_BYTES_MIN};
+use mq_broker::ControllerOptions;
+use mq_broker::access::AccessLimits;
 use mq_broker::memory::{MemoryLimit, shares};
 use mq_platform::{Memory, platform};
 use std::sync::LazyLock;
@@ -106,6 +108,24 @@ pub(crate) fn queue_partitions_max(config: &Config) -> u32 {
     }
 }
 
+/// Lowers the limits on metadata that have no config key.
+pub(crate) fn fit_metadata(limit: MemoryLimit, usual: ControllerOptions) -> ControllerOptions {
+    let fit_items = |count| limit.fit(count, shares::BYTES_PER_METADATA_ITEM);
+    ControllerOptions {
+        topology_bytes_max: limit.fit(usual.topology_bytes_max, shares::TOPOLOGY_DIVISOR),
+        hosts_max: fit_items(usual.hosts_max),
+        policies_max: fit_items(usual.policies_max),
+        configured_groups_max: fit_items(usual.configured_groups_max),
+        access: AccessLimits {
+            users_max: fit_items(usual.access.users_max),
+            roles_max: limit.fit(usual.access.roles_max, shares::BYTES_PER_ROLE),
+            rules_max: limit.fit(usual.access.rules_max, shares::BYTES_PER_ACL),
+            permissions_max: limit.fit(usual.access.permissions_max, shares::BYTES_PER_ACL),
+        },
+        ..usual
+    }
+}
+
 /// The cap of a budget for which the configuration has this value.
 pub(crate) fn cap_bytes(config: &Config, configured_bytes: u64) -> usize {
     if configured_bytes > 0 {
@@ -141,6 +161,19 @@ mod tests {
         let caps_mib =
             [65_536, 8_192, 2_048, 256].map(|memory_mib| default_cap_bytes(memory_mib * MIB) / MIB);
         assert_eq!(caps_mib, [1_024, 256, 128, 64]);
+    }
+
+    #[test]
+    fn the_limits_on_metadata_follow_a_memory_limit_below_1_gib() {
+        let usual = ControllerOptions::default();
+        assert_eq!(fit_metadata(MemoryLimit::new(1 << 30), usual), usual);
+
+        let small = fit_metadata(MemoryLimit::new(256 << 20), usual);
+        assert_eq!(small.topology_bytes_max, 2 << 20);
+        assert_eq!([small.hosts_max, small.policies_max, small.configured_groups_max], [2_621; 3]);
+        let access =
+            AccessLimits { users_max: 2_621, roles_max: 256, rules_max: 5_242, permissions_max: 5_242 };
+        assert_eq!(small.access, access);
     }
 
     #[test]

@@ -225,7 +225,7 @@ fn broker_options(
             partitions_per_cluster_max: config.limits.cluster_partitions_max,
             queue_partitions_max: memory::queue_partitions_max(config),
             request_bytes_max: config.limits.request_bytes_max,
-            ..defaults.controller
+            ..memory::fit_metadata(memory::limit(config), defaults.controller)
         },
         groups: group_options(config, defaults.groups),
         retention_interval_ms: whole_ms(config.retention.interval),

@@ -4,7 +4,9 @@
 //! mq would read it more generously than Kafka does.
 
 use super::{ALLOW, Acl, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD, from_kafka, to_rule};
-use mq_model::access::{Access, Change, Operation, Origin, Resource, ResourceType, Rule, Rules};
+use mq_model::access::{
+    Access, AccessLimits, Change, Operation, Origin, Resource, ResourceType, Rule, Rules,
+};
 use mq_model::image::Image;
 use std::collections::BTreeSet;
 
@@ -81,7 +83,7 @@ fn equivalent_rule(acl: &Acl) -> Result<Rule, String> {
 
     // The cluster's limits are not checked here: they fail the import instead of skipping an ACL.
     let change = Change::AddRules(Rules { rules: vec![rule.clone()] });
-    Access::default().validate(&change).map_err(|error| error.to_string())?;
+    Access::default().validate(&change, &AccessLimits::default()).map_err(|error| error.to_string())?;
     Ok(rule)
 }
 

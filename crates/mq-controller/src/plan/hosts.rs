@@ -1,15 +1,14 @@
 //! Checks new virtual hosts and policies. The broker that has the client checks the values in a policy's definition.
 
+use crate::Options;
 use mq_model::amqp::NAME_BYTES_MAX;
 use mq_model::api::{Error, invalid};
 use mq_model::image::{HostSettings, Policy, Topology};
 use mq_model::pattern::PartialPattern;
 use prost::Message;
 
-/// How many virtual hosts a cluster may have.
-pub const HOSTS_MAX_COUNT: usize = 10_000;
-/// How many policies all hosts may have together. Every broker keeps their patterns compiled.
-pub const POLICIES_MAX_COUNT: usize = 10_000;
+/// What to do at a limit that follows from the memory limit.
+pub(super) const LIMIT_ADVICE: &str = "delete some, or raise limits.memory_bytes_max if that is below 1 GiB";
 /// The description and the tags of a host together, in bytes.
 const SETTINGS_BYTES_MAX: usize = 4 << 10;
 
@@ -48,16 +47,19 @@ pub fn check_policy(name: &str, policy: &Policy) -> Result<(), Error> {
 ///
 /// # Errors
 /// The limit that they would exceed.
-pub fn check_room(topology: &Topology, hosts_count: usize, policies_count: usize) -> Result<(), Error> {
-    if hosts_count > 0 && topology.hosts.len() + hosts_count > HOSTS_MAX_COUNT {
-        return Err(invalid(
-            "virtual_host",
-            format_args!("a cluster may have {HOSTS_MAX_COUNT}; delete some"),
-        ));
+pub fn check_room(
+    topology: &Topology,
+    hosts_count: usize,
+    policies_count: usize,
+    options: &Options,
+) -> Result<(), Error> {
+    let Options { hosts_max, policies_max, .. } = *options;
+    if hosts_count > 0 && topology.hosts.len() + hosts_count > hosts_max {
+        return Err(invalid("virtual_host", format_args!("a cluster may have {hosts_max}; {LIMIT_ADVICE}")));
     }
     let held_count: usize = topology.hosts.values().map(|host| host.policies.len()).sum();
-    if policies_count > 0 && held_count + policies_count > POLICIES_MAX_COUNT {
-        return Err(invalid("policy", format_args!("a cluster may have {POLICIES_MAX_COUNT}; delete some")));
+    if policies_count > 0 && held_count + policies_count > policies_max {
+        return Err(invalid("policy", format_args!("a cluster may have {policies_max}; {LIMIT_ADVICE}")));
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Checks changes of queues and of AMQP's topology, and places the topics that they create.
 
-use super::hosts;
+use super::hosts::{self, LIMIT_ADVICE};
 use super::partition_count::check_partition_count;
 use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
 use crate::options::Options;
 use crate::placement::{LeaderView, place_replicas};
-use crate::shares::GROUPS_MAX_COUNT;
+use crate::{ClusterCommand, Command, apply};
 use mq_model::api::{Error, invalid};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
@@ -29,27 +29,14 @@ pub(super) fn plan_queue_change(
     view: &LeaderView,
     options: &Options,
 ) -> Result<QueueChange, Error> {
-    let grows = matches!(
-        change.action,
-        Some(
-            QueueAction::Declare(_)
-                | QueueAction::DeclareExchange(_)
-                | QueueAction::Bind(_)
-                | QueueAction::SetHost(_)
-                | QueueAction::SetPolicy(_)
-        )
-    );
-    let bytes_max = options.topology_bytes_max;
-    if grows && image.topology.size_bytes() + change.encoded_len() > bytes_max {
-        let problem =
-            format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; delete some");
-        return Err(invalid("arguments", problem));
-    }
+    let size_bytes = change.encoded_len();
     let host = image.topology.hosts.get(&change.host);
     match &mut change.action {
         None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
-        Some(QueueAction::ConfigureGroup(configs)) => check_group_configs(configs, image, &change.name)?,
+        Some(QueueAction::ConfigureGroup(configs)) => {
+            check_group_configs(configs, image, &change.name, options)?
+        }
         Some(QueueAction::Declare(declare)) => {
             QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;
             let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
@@ -62,16 +49,45 @@ pub(super) fn plan_queue_change(
         Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,
         Some(QueueAction::SetHost(settings)) => {
             hosts::check_host(&change.host, settings)?;
-            hosts::check_room(&image.topology, usize::from(host.is_none()), 0)?;
+            hosts::check_room(&image.topology, usize::from(host.is_none()), 0, options)?;
         }
         Some(QueueAction::SetPolicy(policy)) => {
             hosts::check_policy(&change.name, policy)?;
             let is_new = host.is_none_or(|host| !host.policies.contains_key(&change.name));
-            hosts::check_room(&image.topology, 0, usize::from(is_new))?;
+            hosts::check_room(&image.topology, 0, usize::from(is_new), options)?;
         }
         Some(_) => {}
     }
+
+    let bytes_max = options.topology_bytes_max;
+    if image.topology.size_bytes() + size_bytes > bytes_max && enlarges_topology(&change, image) {
+        let problem =
+            format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; {LIMIT_ADVICE}");
+        return Err(invalid("arguments", problem));
+    }
     Ok(change)
+}
+
+/// True if the change adds to the topology. Other changes pass above the limit, which a stored topology may exceed.
+fn enlarges_topology(change: &QueueChange, image: &Image) -> bool {
+    let may_grow = matches!(
+        change.action,
+        Some(
+            QueueAction::Declare(_)
+                | QueueAction::DeclareExchange(_)
+                | QueueAction::Bind(_)
+                | QueueAction::SetHost(_)
+                | QueueAction::SetPolicy(_)
+        )
+    );
+    if !may_grow {
+        return false;
+    }
+
+    let command = Command::Cluster(ClusterCommand::ChangeQueues(change.clone()));
+    let mut after = image.clone();
+    apply(&mut after, &command, image.revision.next(), 0).is_ok()
+        && after.topology.size_bytes() > image.topology.size_bytes()
 }
 
 fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<(), Error> {
@@ -130,15 +146,20 @@ fn place_topic(
     Ok(())
 }
 
-fn check_group_configs(change: &GroupConfigs, image: &Image, group: &str) -> Result<(), Error> {
+fn check_group_configs(
+    change: &GroupConfigs,
+    image: &Image,
+    group: &str,
+    options: &Options,
+) -> Result<(), Error> {
     check_group_name(group).map_err(|error| invalid("group", error))?;
     if group == DeclaredQueue::GROUP {
         return Err(invalid("group", "AMQP queues must be configured individually"));
     }
     let is_new = !change.set.is_empty() && !image.group_configs.contains_key(group);
-    if is_new && image.group_configs.len() >= GROUPS_MAX_COUNT {
-        let problem =
-            format_args!("{GROUPS_MAX_COUNT} groups may have configs; delete those of unused groups");
+    let groups_max = options.configured_groups_max;
+    if is_new && image.group_configs.len() >= groups_max {
+        let problem = format_args!("{groups_max} groups may have configs; delete those of unused groups");
         return Err(invalid("set", problem));
     }
     QueueConfig::check_honoured(&change.set, &change.set).map_err(|error| invalid("set", error))?;

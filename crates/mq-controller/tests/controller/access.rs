@@ -3,9 +3,9 @@
 use crate::acting_users::at_level;
 use mq_controller::{ClusterCommand, Command};
 use mq_model::access::{
-    Access, AlterUser, Change, CreateUser, HostPermission, Mode, Operation, Origin, PasswordKeys, PutUser,
-    Quota, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota, SetTopicPermission,
-    TopicPermission, check_mode_is_chosen,
+    Access, AccessLimits, AlterUser, Change, CreateUser, HostPermission, Mode, Operation, Origin,
+    PasswordKeys, PutUser, Quota, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota,
+    SetTopicPermission, TopicPermission, check_mode_is_chosen,
 };
 use mq_model::controller::{QueueAction, QueueChange, Request};
 use mq_model::image::{Exchange, Image};
@@ -82,7 +82,11 @@ fn after(changes: &[Change]) -> Access {
 }
 
 fn refusal(access: &Access, change: &Change) -> Option<ErrorReason> {
-    access.validate(change).and_then(|()| access.changed(change)).err().map(|error| error.reason())
+    access
+        .validate(change, &AccessLimits::default())
+        .and_then(|()| access.changed(change))
+        .err()
+        .map(|error| error.reason())
 }
 
 #[test]
@@ -383,4 +387,21 @@ fn a_snapshot_keeps_the_applied_files_of_a_cluster_without_users() {
     let mut operator = at_level(Level::FIFTEENTH);
     operator.ask(Request::ChangeAccess { change: Change::NoteAppliedFile(7), validate_only: false }).unwrap();
     assert_eq!(Image::decode(&operator.image().encode()).unwrap().access.applied_files, [7]);
+}
+
+#[test]
+fn above_a_lowered_limit_only_changes_that_add_nothing_pass() {
+    let put = |name: &str| Change::PutUser(PutUser { name: name.to_owned(), ..PutUser::default() }.into());
+    let role = |name: &str| Change::CreateRole(name.to_owned());
+    let access = after(&[create("a", &["admin"]), create("b", &[]), role("r"), add(rule("a"))]);
+    let limits = AccessLimits { users_max: 1, roles_max: 0, rules_max: 0, permissions_max: 0 };
+
+    for addition in [create("c", &[]), put("c"), role("s"), add(rule("b"))] {
+        access.validate(&addition, &AccessLimits::default()).unwrap();
+        let refusal = access.validate(&addition, &limits).unwrap_err().to_string();
+        assert!(refusal.contains("limits.memory_bytes_max"), "{refusal}");
+    }
+    for repetition in [put("b"), add(rule("a"))] {
+        access.validate(&repetition, &limits).unwrap();
+    }
 }

@@ -3,8 +3,9 @@
 use crate::acting_users::at_level;
 use crate::images::{configs, topic_id};
 use crate::operator::Operator;
+use mq_controller::{ClusterCommand, Command, Options};
 use mq_model::controller::{Configure, QueueAction, QueueChange, Reply, Request};
-use mq_model::image::GroupConfigs;
+use mq_model::image::{GroupConfigs, Policy};
 use mq_types::Level;
 
 fn change(operator: &mut Operator, group: &str, action: QueueAction) -> Result<Reply, String> {
@@ -92,5 +93,34 @@ fn a_start_by_duration_is_given_in_iso_8601() {
     }
     for text in ["", "P", "PT", "P1DT", "P1M", "PT-1H", "PT1M1H", "PT1", "PT1.5H", "P999999999999999D"] {
         assert_eq!(age_ms(text), None, "{text}");
+    }
+}
+
+#[test]
+fn stored_metadata_above_its_limits_can_be_changed_but_not_enlarged() {
+    let options = Options { configured_groups_max: 0, topology_bytes_max: 1, ..Options::default() };
+    let mut operator = Operator::with(options, 1, &[&[1]]);
+    let request = |name: &str, host: &str, action| QueueChange {
+        name: name.to_owned(),
+        host: host.to_owned(),
+        action: Some(action),
+        needs_created_host: false,
+    };
+    let group = |name, lock_ms| request(name, "", of_group(&[("lock.ms", lock_ms)], &[]));
+    let policy = |name, pattern: &str| {
+        let policy =
+            Policy { pattern: pattern.to_owned(), apply_to: "queues".to_owned(), ..Policy::default() };
+        request(name, "/", QueueAction::SetPolicy(policy))
+    };
+    for stored in [group("g", "5"), policy("p", "a")] {
+        operator.apply(&Command::Cluster(ClusterCommand::ChangeQueues(stored)));
+    }
+
+    for changed in [group("g", "6"), policy("p", "b")] {
+        operator.ask(Request::ChangeQueues(changed)).unwrap();
+    }
+    for added in [group("h", "5"), policy("q", "a")] {
+        let refusal = operator.ask(Request::ChangeQueues(added)).unwrap_err();
+        assert!(refusal.contains("may have"), "{refusal}");
     }
 }

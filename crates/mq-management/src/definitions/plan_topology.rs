@@ -289,7 +289,7 @@ impl<'a> TopologyPlan<'a> {
     pub(super) fn check_room(&self) -> Result<(), Error> {
         let (image, limits) = (self.session.image(), &self.session.settings().controller);
         let Added { hosts_count, policies_count, partitions_count, size_bytes } = self.added;
-        hosts::check_room(&image.topology, hosts_count, policies_count)?;
+        hosts::check_room(&image.topology, hosts_count, policies_count, limits)?;
 
         let free_count = (limits.partitions_per_cluster_max as usize).saturating_sub(image.partition_count());
         if partitions_count > free_count {

@@ -99,7 +99,8 @@ impl<'a> UsersPlan<'a> {
         let password = password.filter(|password| !matches!(password, NewPassword::Placeholder(_)));
         let keys = password.as_ref().map(|_| PasswordKeys::default());
         let put = PutUser { name: name.to_owned(), password: keys, tags: tags.clone(), ..PutUser::default() };
-        Access::default().validate(&Change::PutUser(put.into()))?;
+        Access::default()
+            .validate(&Change::PutUser(put.into()), &self.session.settings().controller.access)?;
         let is_new = !access.users.contains_key(name);
         self.new_users_count += usize::from(is_new);
         if let Some(subject) = self.subjects_by_common_name.get(name).filter(|_| is_new) {
@@ -279,9 +280,10 @@ impl<'a> UsersPlan<'a> {
     }
 
     pub(super) fn check_room(&self) -> Result<(), Error> {
-        self.access
-            .as_ref()
-            .map_or(Ok(()), |access| access.check_room(self.new_users_count, self.new_permissions_count))
+        let limits = &self.session.settings().controller.access;
+        self.access.as_ref().map_or(Ok(()), |access| {
+            access.check_room(self.new_users_count, self.new_permissions_count, limits)
+        })
     }
 }
 

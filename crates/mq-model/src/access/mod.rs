@@ -12,7 +12,7 @@ pub use first_credential::{CHOSEN_MODE, check_mode_is_chosen};
 pub use imported::ADMINISTRATOR_TAG;
 pub use rule::{Subject, built_in_rules};
 pub use rule_list::RuleList;
-pub use validate::{check_role_name, check_user_name};
+pub use validate::{AccessLimits, check_role_name, check_user_name};
 pub use virtual_host::DEFAULT_HOST;
 
 use crate::store::access::Access as AccessWire;

@@ -8,11 +8,6 @@ use super::{
 use crate::api::Error;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
 
-/// Every broker keeps all users, roles and rules in memory. A change compiles all users, and the rules of its subjects.
-const USERS_MAX: usize = 10_000;
-const ROLES_MAX: usize = 1_000;
-const RULES_MAX: usize = 20_000;
-const PERMISSIONS_MAX: usize = 20_000;
 const USER_TAGS_MAX: usize = 32;
 /// A check looks at each role of a user.
 const USER_ROLES_MAX: usize = 32;
@@ -20,6 +15,27 @@ const USER_ROLES_MAX: usize = 32;
 const CHANGED_RULES_MAX: usize = 1_000;
 /// What the audit log calls clients that are no users.
 const RESERVED_NAMES: [&str; 3] = [EVERYBODY, "anonymous", "local"];
+
+/// How many users, roles, rules and permissions a cluster may have. Every broker keeps all of them in memory, and a change
+/// compiles all users and the rules of its subjects. A cluster that has more keeps them, but cannot add any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AccessLimits {
+    /// Users.
+    pub users_max: usize,
+    /// Roles.
+    pub roles_max: usize,
+    /// ACLs.
+    pub rules_max: usize,
+    /// RabbitMQ's permissions and topic permissions together.
+    pub permissions_max: usize,
+}
+
+impl Default for AccessLimits {
+    /// The limits where memory is ample.
+    fn default() -> AccessLimits {
+        AccessLimits { users_max: 10_000, roles_max: 1_000, rules_max: 20_000, permissions_max: 20_000 }
+    }
+}
 
 /// Checks the name of a user. It may be an e-mail address or the subject of a certificate.
 ///
@@ -55,7 +71,7 @@ impl Access {
     ///
     /// # Errors
     /// What is wrong with the change.
-    pub fn validate(&self, change: &Change) -> Result<(), Error> {
+    pub fn validate(&self, change: &Change, limits: &AccessLimits) -> Result<(), Error> {
         match change {
             Change::SetMode(mode) => {
                 Mode::try_from(*mode).map(drop).or_else(|_| invalid("mode", "it is unknown"))
@@ -64,7 +80,12 @@ impl Access {
                 check_user_name(&create.name)?;
                 check_password_user(&create.name, create.password.is_some())?;
                 check_count("roles", create.roles.len(), USER_ROLES_MAX)?;
-                check_count("users", self.users.len() + 1, USERS_MAX)
+                check_growth(
+                    "users",
+                    self.users.len(),
+                    usize::from(!self.users.contains_key(&create.name)),
+                    limits.users_max,
+                )
             }
             Change::AlterUser(alter) => {
                 check_password_user(&alter.name, alter.password.is_some())?;
@@ -80,19 +101,20 @@ impl Access {
             }
             Change::CreateRole(name) => {
                 check_role_name(name)?;
-                check_count("roles", self.roles.len() + 1, ROLES_MAX)
+                check_growth("roles", self.roles.len(), usize::from(!self.has_role(name)), limits.roles_max)
             }
             Change::AddRules(Rules { rules }) => {
                 check_rules(rules)?;
-                self.validate_principals(change)?;
-                check_count("rules", self.rules.distinct().count() + rules.len(), RULES_MAX)
+                self.validate_principals(change, limits)?;
+                let added_count = rules.iter().filter(|rule| !self.rules.contains(rule)).count();
+                check_growth("rules", self.rules.distinct().count(), added_count, limits.rules_max)
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
             Change::CreateKey(create) => create.key.validate(),
-            Change::PutUser(put) => self.validate_put(put),
-            Change::SetPermission(set) => self.validate_permission(set),
-            Change::SetTopicPermission(set) => self.validate_topic_permission(set),
-            Change::SetPrincipalQuota(_) => self.validate_principals(change),
+            Change::PutUser(put) => self.validate_put(put, limits),
+            Change::SetPermission(set) => self.validate_permission(set, limits),
+            Change::SetTopicPermission(set) => self.validate_topic_permission(set, limits),
+            Change::SetPrincipalQuota(_) => self.validate_principals(change, limits),
             Change::RehashPassword(_) | Change::NoteAppliedFile(_) => Ok(()),
             Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
                 Ok(())
@@ -100,48 +122,57 @@ impl Access {
         }
     }
 
-    fn validate_principals(&self, change: &Change) -> Result<(), Error> {
+    fn validate_principals(&self, change: &Change, limits: &AccessLimits) -> Result<(), Error> {
         let unknown = change.unknown_principals(self);
         unknown.iter().try_for_each(|name| check_user_name(name))?;
-        check_count("users", self.users.len() + unknown.len(), USERS_MAX.max(self.users.len()))
+        check_growth("users", self.users.len(), unknown.len(), limits.users_max)
     }
 
-    fn validate_put(&self, put: &PutUser) -> Result<(), Error> {
+    fn validate_put(&self, put: &PutUser, limits: &AccessLimits) -> Result<(), Error> {
         check_user_name(&put.name)?;
         check_password_user(&put.name, put.password.is_some())?;
         check_count("tags", put.tags.len(), USER_TAGS_MAX)?;
         if put.tags.iter().any(|tag| tag.len() > NAME_BYTES_MAX) {
             return invalid("tags", format!("a tag has at most {NAME_BYTES_MAX} bytes"));
         }
-        self.check_room(usize::from(!self.users.contains_key(&put.name)), 0)
+        self.check_room(usize::from(!self.users.contains_key(&put.name)), 0, limits)
     }
 
-    fn validate_permission(&self, set: &SetPermission) -> Result<(), Error> {
+    fn validate_permission(&self, set: &SetPermission, limits: &AccessLimits) -> Result<(), Error> {
         let Some(permission) = &set.permission else { return Ok(()) };
         permission.validate()?;
         let exists = self.users.get(&set.user).is_some_and(|user| user.permissions.contains_key(&set.host));
-        self.check_room(0, usize::from(!exists))
+        self.check_room(0, usize::from(!exists), limits)
     }
 
-    fn validate_topic_permission(&self, set: &SetTopicPermission) -> Result<(), Error> {
+    fn validate_topic_permission(
+        &self,
+        set: &SetTopicPermission,
+        limits: &AccessLimits,
+    ) -> Result<(), Error> {
         if set.remove {
             return Ok(());
         }
         set.permission.validate(&set.user)?;
         let (host, exchange) = set.permission.key();
         let stored = self.users.get(&set.user).and_then(|user| user.topic_permission(host, exchange));
-        self.check_room(0, usize::from(stored.is_none()))
+        self.check_room(0, usize::from(stored.is_none()), limits)
     }
 
     /// Checks that there may be so many more users and permissions.
     ///
     /// # Errors
     /// The limit that they would exceed.
-    pub fn check_room(&self, users_count: usize, permissions_count: usize) -> Result<(), Error> {
-        check_count("users", self.users.len() + users_count, USERS_MAX)?;
+    pub fn check_room(
+        &self,
+        users_count: usize,
+        permissions_count: usize,
+        limits: &AccessLimits,
+    ) -> Result<(), Error> {
+        check_growth("users", self.users.len(), users_count, limits.users_max)?;
         let held_count: usize =
             self.users.values().map(|user| user.permissions.len() + user.topic_permissions.len()).sum();
-        check_count("permissions", held_count + permissions_count, PERMISSIONS_MAX)
+        check_growth("permissions", held_count, permissions_count, limits.permissions_max)
     }
 }
 
@@ -200,6 +231,23 @@ fn check_password_user(name: &str, has_password: bool) -> Result<(), Error> {
         ),
         false => Ok(()),
     }
+}
+
+/// Checks one of the [`AccessLimits`]. A change that adds nothing passes even above the limit, or a cluster whose memory limit
+/// was lowered could neither change a password nor import its definitions at startup.
+fn check_growth(
+    field: &'static str,
+    held_count: usize,
+    added_count: usize,
+    count_max: usize,
+) -> Result<(), Error> {
+    let count = held_count + added_count;
+    if added_count == 0 || count <= count_max {
+        return Ok(());
+    }
+
+    let advice = "delete some, or raise limits.memory_bytes_max if that is below 1 GiB";
+    invalid(field, format!("that would be {count}; there may be {count_max} at most; {advice}"))
 }
 
 fn check_count(field: &'static str, count: usize, count_max: usize) -> Result<(), Error> {

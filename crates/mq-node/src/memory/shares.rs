@@ -83,6 +83,17 @@ pub const BYTES_PER_LOOKAHEAD_RECORD: usize = 512 * KIB;
 /// The time series for plots. One takes 6 KiB, and three times as much while the file is written.
 pub const BYTES_PER_HISTORY_SERIES: usize = 200 * KIB;
 
+// Metadata, which every broker keeps and no `StateKind` counts. From 1 GiB on, the controller's own limits are the lower ones.
+
+/// The encoded size of AMQP's exchanges, queues and bindings. Their indexes take many times as much.
+pub const TOPOLOGY_DIVISOR: usize = 128;
+/// Users; and as many virtual hosts, policies, and groups with configs.
+pub const BYTES_PER_METADATA_ITEM: usize = 100 * KIB;
+/// ACLs; and as many of RabbitMQ's permissions.
+pub const BYTES_PER_ACL: usize = 50 * KIB;
+/// Roles.
+pub const BYTES_PER_ROLE: usize = MIB;
+
 // The pool. `Purpose` has the reserves within it.
 
 /// The default caps of batches in flight, of responses and of flow-control windows. Even idle connections keep their

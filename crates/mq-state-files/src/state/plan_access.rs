@@ -5,8 +5,8 @@ use super::{StatePlan, plan_removals, resource};
 use crate::place::Place;
 use mq_broker::BrokerSession;
 use mq_broker::access::{
-    ADMIN_ROLE, Access, Change, CreateUser, Operation, Origin, PasswordKeys, Quota, ResourceType, Rule,
-    Rules, SetQuota, Subject,
+    ADMIN_ROLE, Access, AccessLimits, Change, CreateUser, Operation, Origin, PasswordKeys, Quota,
+    ResourceType, Rule, Rules, SetQuota, Subject,
 };
 use mq_broker::auth::Password;
 use mq_notation::state_file::{self as file, Spanned};
@@ -24,6 +24,7 @@ struct AccessPlan<'a, 'file> {
     session: &'a BrokerSession,
     /// Has all roles and users of the steps so far, so that limits and references can be checked.
     after: Access,
+    limits: AccessLimits,
     /// The rules of the cluster, as [`comparable`] gives them.
     existing_rules: BTreeSet<Rule>,
     /// The rules of the file so far.
@@ -52,6 +53,7 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
         plan,
         session,
         after: Access::clone(&before),
+        limits: session.settings().controller.access,
         existing_rules: before.rules.iter().map(comparable).collect(),
         stated_rules: BTreeSet::new(),
         new_rules: Vec::new(),
@@ -130,7 +132,7 @@ impl AccessPlan<'_, '_> {
         if self.after.has_role(name) {
             return;
         }
-        self.plan.check(&place, self.after.validate(&Change::CreateRole(name.clone())));
+        self.plan.check(&place, self.after.validate(&Change::CreateRole(name.clone()), &self.limits));
         self.after.roles.insert(self.after.roles.partition_point(|role| role < name), name.clone());
         self.plan.add(&place, StateAction::Role(name.clone()), [format!("+ role {name}")]);
     }
@@ -193,9 +195,9 @@ impl AccessPlan<'_, '_> {
             CreateUser { name: name.clone(), password, roles, ..CreateUser::default() }.into(),
         );
         let checked = if existing.is_some() {
-            Access::default().validate(&create)
+            Access::default().validate(&create, &self.limits)
         } else {
-            self.after.validate(&create)
+            self.after.validate(&create, &self.limits)
         };
         self.plan.check(place, checked);
 
@@ -261,7 +263,7 @@ impl AccessPlan<'_, '_> {
         let quota = limits.iter().any(Option::is_some).then_some(quota);
         if quota != before {
             let change = change(SetQuota { user: user.to_owned(), quota });
-            self.plan.check(place, self.after.validate(&change));
+            self.plan.check(place, self.after.validate(&change, &self.limits));
             let line = format!("~ {change}");
             self.plan.add(place, StateAction::Quota(change), [line]);
         }
@@ -308,7 +310,7 @@ impl AccessPlan<'_, '_> {
             let change = Change::AddRules(Rules { rules: vec![rule.clone()] });
             if self.stated_rules.insert(rule.clone())
                 && !self.existing_rules.contains(&rule)
-                && self.plan.check(&place, Access::default().validate(&change)).is_some()
+                && self.plan.check(&place, Access::default().validate(&change, &self.limits)).is_some()
             {
                 self.new_rules.push((place.clone(), rule));
             }
@@ -321,7 +323,7 @@ impl AccessPlan<'_, '_> {
         for some in denials.chunks(STEP_RULES_COUNT).chain(grants.chunks(STEP_RULES_COUNT)) {
             let (place, rules) = (&some[0].0, Vec::from_iter(some.iter().map(|(_, rule)| rule.clone())));
             let change = Change::AddRules(Rules { rules: rules.clone() });
-            self.plan.check(place, self.after.validate(&change));
+            self.plan.check(place, self.after.validate(&change, &self.limits));
             rules.iter().for_each(|rule| self.after.rules.insert(rule.clone()));
             let changes = Vec::from_iter(rules.iter().map(|rule| format!("+ ACL {rule}")));
             self.plan.add(place, StateAction::Rules(rules), changes);
