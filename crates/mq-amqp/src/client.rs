@@ -3,6 +3,7 @@
 use crate::memory::Memory;
 use crate::outbox::Outbox;
 use mq_broker::BrokerSession;
+use mq_broker::memory::WaitingMemory;
 use mq_exchanges::VirtualHost;
 use mq_port::{CallBudget, Connection, Pool};
 use std::net::SocketAddr;
@@ -46,6 +47,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Counts memory that only storing frees, if publishers are blocked. Otherwise the memory is freed in a moment, and
+    /// counting it would slow every message down.
+    pub(crate) fn count_if_blocked(&self, size_bytes: usize) -> Option<WaitingMemory> {
+        self.host.is_blocked().then(|| self.pool.broker.memory().count_waiting(size_bytes))
+    }
+
     /// A queue as texts name it.
     pub(crate) fn describe(&self, queue: &str) -> String {
         self.host.named("queue", queue)

@@ -7,6 +7,7 @@ use crate::memory::CONFIRMER_BYTES;
 use crate::refusal::{BASIC_PUBLISH, Ending};
 use mq_amqp_wire::Method;
 use mq_broker::api::Error;
+use mq_broker::memory::WaitingMemory;
 use mq_exchanges::Published;
 use mq_exchanges::refusal::{INTERNAL_ERROR, Refusal};
 use mq_port::{RequestPermit, StatePermit};
@@ -33,6 +34,8 @@ pub(crate) struct Unconfirmed {
     /// `None`: the budget had no room, so the dispatcher waits for this message before it reads on.
     pub(crate) memory: Option<StatePermit>,
     pub(crate) _permit: RequestPermit,
+    /// `None`: publishers were not blocked when the message was queued. Only few such messages are unconfirmed at once.
+    pub(crate) _waiting: Option<WaitingMemory>,
 }
 
 enum Item {

@@ -68,7 +68,10 @@ impl Dispatcher {
         let slot = self.confirms.reserve(number).await;
         let mut permit = match permit {
             Some(permit) => permit,
-            None => self.assembler.acquire(client, size_bytes).await?,
+            None => {
+                let _waiting = client.count_if_blocked(size_bytes);
+                self.assembler.acquire(client, size_bytes).await?
+            }
         };
         permit.arrived();
         let published = client.host.publish(&message, self.received_at).await?;
@@ -81,9 +84,11 @@ impl Dispatcher {
             *count += 1;
             *count
         });
-        let memory = client.memory.for_unconfirmed(MESSAGE_OVERHEAD_BYTES + published.size_bytes());
+        let unconfirmed_bytes = MESSAGE_OVERHEAD_BYTES + published.size_bytes();
+        let memory = client.memory.for_unconfirmed(unconfirmed_bytes);
         let has_memory = slot.has_memory() && memory.is_some();
-        slot.fill(Unconfirmed { published, confirm, memory, _permit: permit });
+        let waiting = client.count_if_blocked(unconfirmed_bytes);
+        slot.fill(Unconfirmed { published, confirm, memory, _permit: permit, _waiting: waiting });
         if !has_memory {
             self.acks.send();
             Box::pin(self.confirms.free_memory()).await;

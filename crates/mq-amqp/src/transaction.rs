@@ -91,6 +91,12 @@ impl Dispatcher {
         }
 
         let _headers = self.client.memory.for_table(std::mem::take(&mut transaction.headers_bytes_max))?;
+        let messages_bytes = transaction
+            .messages
+            .iter()
+            .map(|it| it.properties.len() + it.body.len() + MESSAGE_OVERHEAD_BYTES)
+            .sum();
+        let mut waiting = self.client.pool.broker.memory().count_waiting(messages_bytes);
         let mut published = Vec::new();
         for uncommitted in std::mem::take(&mut transaction.messages) {
             let Uncommitted { exchange, routing_key, properties, body, routed, is_mandatory, memory } =
@@ -102,12 +108,14 @@ impl Dispatcher {
             if !routed.has_queues() && queued.is_unroutable(is_mandatory) {
                 return_or_discard(&self.client, number, message, size_bytes, is_mandatory).await?;
             }
+            waiting.release(size_bytes - MESSAGE_OVERHEAD_BYTES);
             published.push((queued, memory));
         }
         let (deliveries, outcome) = (Arc::clone(&channel.deliveries), Arc::new(SetOnce::new()));
         transaction.commit = Some(Arc::clone(&outcome));
         self.commits.spawn(async move {
             let _ = outcome.set(complete(&deliveries, published).await);
+            drop(waiting);
             number
         });
         Ok(())

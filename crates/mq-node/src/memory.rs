@@ -9,7 +9,7 @@
 //! into the broker's pressure.
 //!
 //! Reading order: `shares` (how the limit is divided), `purpose` (the reserves), `ledger` (the rules), `budget`, `cache`,
-//! `buffers`, `pool`, and `gauge`.
+//! `buffers`, `pool`, `waiting`, and `gauge`.
 
 mod budget;
 mod buffers;
@@ -20,6 +20,7 @@ mod limit;
 mod pool;
 mod purpose;
 pub mod shares;
+mod waiting;
 
 pub use budget::{Budget, Permit};
 pub use buffers::{Buffer, Buffers};
@@ -29,3 +30,4 @@ pub use limit::MemoryLimit;
 pub use mq_platform::Footprint;
 pub use pool::MemoryPool;
 pub use purpose::Purpose;
+pub use waiting::{ClientSocket, WaitingMemory, unread_bytes};

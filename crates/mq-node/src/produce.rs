@@ -51,6 +51,8 @@ impl Node {
             return Err(Error::MemoryFull { broker, full: None });
         }
 
+        // The front end counts the batch itself, as part of its request.
+        let _waiting = self.memory.count_waiting(size_of::<Append>());
         let began = Instant::now();
         self.stopping.run_until_cancelled(self.memory.until_no_alarm(has_replica)).await;
         append.deadline += began.elapsed();

@@ -196,6 +196,11 @@ pub trait Platform: Sync {
         false
     }
 
+    /// The kernel's memory for what a socket has received and the process has not read; 0 if that is unknown.
+    fn receive_buffer_bytes(&self, socket: BorrowedFd<'_>) -> usize {
+        0
+    }
+
     /// Makes a TCP connection accept no more data while this much has not been sent. Data in flight does not count, so
     /// this does not limit the throughput of a long link.
     fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>, bytes_max: u32) -> io::Result<()> {

@@ -174,6 +174,10 @@ impl Platform for Linux {
         socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(timeout))
     }
 
+    fn receive_buffer_bytes(&self, socket: BorrowedFd<'_>) -> usize {
+        raw::receive_buffer_bytes(socket).map_or(0, |bytes| bytes as usize)
+    }
+
     fn has_unacknowledged_data(&self, socket: BorrowedFd<'_>) -> bool {
         raw::send_queue_bytes(socket).is_ok_and(|bytes| bytes > 0)
     }

@@ -67,6 +67,21 @@ pub(crate) fn send_queue_bytes(socket: std::os::fd::BorrowedFd<'_>) -> io::Resul
     if result == 0 { Ok(bytes) } else { Err(io::Error::last_os_error()) }
 }
 
+/// The first value of `getsockopt` with `SO_MEMINFO`, which is `SK_MEMINFO_RMEM_ALLOC`. Unlike `FIONREAD`, it includes the
+/// overhead of each packet, as the cgroup's count does.
+#[cfg(target_os = "linux")]
+pub(crate) fn receive_buffer_bytes(socket: std::os::fd::BorrowedFd<'_>) -> io::Result<u32> {
+    let fd = std::os::fd::AsRawFd::as_raw_fd(&socket);
+    let mut bytes: u32 = 0;
+    let mut length = size_of::<u32>() as libc::socklen_t;
+    // SAFETY: the call writes at most `length` bytes through the pointer, and `socket` keeps the descriptor open.
+    #[allow(unsafe_code)]
+    let result = unsafe {
+        libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_MEMINFO, (&raw mut bytes).cast(), &raw mut length)
+    };
+    if result == 0 { Ok(bytes) } else { Err(io::Error::last_os_error()) }
+}
+
 /// Calls of mimalloc for which its crate has no binding.
 #[cfg(target_os = "linux")]
 pub(crate) mod allocator {

@@ -3,6 +3,7 @@
 use crate::closing::reset_if_stuck;
 use futures::FutureExt;
 use mq_broker::Broker;
+use mq_broker::memory::{self, ClientSocket};
 use mq_broker::tls::{self, Stream};
 use parking_lot::Mutex;
 use std::io;
@@ -32,10 +33,18 @@ impl Drop for Shared {
     }
 }
 
+impl ClientSocket for Shared {
+    fn unread_bytes(&self) -> Option<usize> {
+        memory::unread_bytes(tls::socket_of(&self.stream.lock()))
+    }
+}
+
 impl SharedStream {
     /// The first handle of the stream of one of this broker's clients.
     pub fn new(broker: &Broker, stream: Stream) -> SharedStream {
-        SharedStream(Arc::new(Shared { stream: Mutex::new(stream), broker: broker.clone() }))
+        let shared = Arc::new(Shared { stream: Mutex::new(stream), broker: broker.clone() });
+        broker.memory().watch_socket(&shared);
+        SharedStream(shared)
     }
 
     pub(crate) fn with_socket<T>(&self, work: impl FnOnce(&TcpStream) -> T) -> T {

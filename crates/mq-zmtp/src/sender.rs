@@ -26,6 +26,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -50,7 +51,7 @@ struct Sender<'a> {
     topic: &'a str,
     pool: &'a Pool,
     connection: &'a Arc<Connection>,
-    input: Input,
+    input: Input<Arc<OwnedReadHalf>>,
     /// The data of the last PING; `None`: the sender has no heartbeats.
     pings: &'a watch::Sender<Option<Vec<u8>>>,
     /// Whether the broker waits for the sender, and not the other way round.
@@ -65,6 +66,8 @@ pub(crate) async fn serve(
     closing: impl Future<Output = ()>,
 ) -> Result<Infallible, End> {
     peer.ready(&mut output).await?;
+    let input = Input { socket: Arc::new(input.socket), buffer: input.buffer, decoder: input.decoder };
+    pool.broker.memory().watch_socket(&input.socket);
     let (pings, is_reading) = (&watch::Sender::new(None), &watch::Sender::new(true));
     // The built-in `max.message.bytes` is Kafka's, and ZeroMQ has no limit.
     let broker = &peer.broker.clone().waiving_default_size_limit();
@@ -235,6 +238,10 @@ impl Sender<'_> {
         if let Some(memory) = memory.as_mut().filter(|_| frames_count > 0) {
             memory.arrived();
         }
+        // The permit of a busy connection covers its records.
+        let unbudgeted_bytes =
+            if memory.is_some() { 0 } else { FREE_BYTES + frames_count * size_of::<Record>() };
+        let _waiting = self.pool.broker.memory().count_waiting(unbudgeted_bytes);
         let publishing = self.broker.publishing();
         let store = |(partition, records): (u32, Vec<Record>)| async move {
             publishing.store_in_order(&ResolvedPartition::of(topic, partition.into())?, &records).await

@@ -53,8 +53,8 @@ pub(crate) fn error_of(bad: BadFrame) -> Error {
     }
 }
 
-pub(crate) struct Input {
-    pub(crate) socket: OwnedReadHalf,
+pub(crate) struct Input<S = OwnedReadHalf> {
+    pub(crate) socket: S,
     pub(crate) buffer: BytesMut,
     pub(crate) decoder: Decoder,
 }

@@ -3,20 +3,27 @@
 use crate::client::{Client, ack, declare};
 use crate::running::AmqpPort;
 use mq_amqp_wire::Method;
-use mq_broker::memory::{Footprint, MemoryLimit};
-use mq_testkit::{Running, eventually};
+use mq_broker::memory::{Footprint, MemoryLimit, MemoryProbe};
+use mq_testkit::{Running, eventually, require};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Starts a broker with a limit of 256 MiB whose socket buffers are measured as `socket_mib`.
 async fn start(socket_mib: &Arc<AtomicU64>) -> Running {
+    let socket_mib = Arc::clone(socket_mib);
+    start_measuring(move || Footprint {
+        heap_bytes: 50 << 20,
+        socket_bytes: socket_mib.load(Ordering::Relaxed) << 20,
+    })
+    .await
+}
+
+/// Starts a broker with a limit of 256 MiB whose memory is what `measure` returns.
+async fn start_measuring(measure: impl Fn() -> Footprint + Send + Sync + 'static) -> Running {
+    let probe: MemoryProbe = Arc::new(move || Some(measure()));
     let mut running = mq_testkit::start(&|options| {
-        let socket_mib = Arc::clone(socket_mib);
-        let measure = move || {
-            Some(Footprint { heap_bytes: 50 << 20, socket_bytes: socket_mib.load(Ordering::Relaxed) << 20 })
-        };
         options.limits.memory = MemoryLimit::new(256 << 20);
-        options.memory_probe = Some(Arc::new(measure));
+        options.memory_probe = Some(Arc::clone(&probe));
     })
     .await;
     let exchanges = Arc::new(Arc::clone(running.exchanges()).into());
@@ -59,4 +66,28 @@ async fn a_publisher_is_blocked_while_consumers_continue_and_resumes_by_itself()
     assert!(matches!(answers[..], [Method::BasicAck { delivery_tag: 2, .. }]), "{answers:?}");
     assert_eq!(consumer.get("q", true).await.body, "during");
     assert_eq!(consumer.count("q").await, 0);
+}
+
+#[tokio::test]
+async fn the_alarm_ends_if_only_the_blocked_messages_keep_the_memory_high() {
+    const MESSAGES_COUNT: u64 = 80;
+    let heap_mib = Arc::new(AtomicU64::new(50));
+    let measured_mib = Arc::clone(&heap_mib);
+    let running = start_measuring(move || Footprint {
+        heap_bytes: measured_mib.load(Ordering::Relaxed) << 20,
+        socket_bytes: 0,
+    })
+    .await;
+    let mut publisher = running.connect().await;
+    publisher.ok(&declare("q", false, &[])).await;
+    publisher.ok(&Method::ConfirmSelect { no_wait: false }).await;
+
+    heap_mib.store(250, Ordering::Relaxed);
+    eventually(async || require(running.broker.memory().reading().is_alarmed(), "there is no alarm")).await;
+    (0..MESSAGES_COUNT).for_each(|_| publisher.publish("q", vec![7; 100 << 10]));
+    publisher.flush().await;
+
+    // The threshold is 204 MiB, and the messages take nearly 8 MiB.
+    heap_mib.store(208, Ordering::Relaxed);
+    publisher.confirms(0, MESSAGES_COUNT).await;
 }

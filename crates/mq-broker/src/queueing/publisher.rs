@@ -11,7 +11,7 @@ use mq_auth::Session;
 use mq_model::config::TopicConfig;
 use mq_model::image::{Image, Topic};
 use mq_node::forward::Caller;
-use mq_node::memory::{MemoryLimit, shares};
+use mq_node::memory::{MemoryLimit, WaitingMemory, shares};
 use mq_node::{ResolvedPartition, TopicPartition, WhenFull, jittered};
 use mq_queues::client::copies::with_new_record;
 use mq_queues::client::publisher::{Batches, FailureContext, Oversize, PartialFailure, Step};
@@ -57,6 +57,8 @@ struct State {
     batches: Batches<Arc<BatchResult>>,
     /// The topic's configs, parsed once for each version of the topic.
     parsed: Option<(Arc<Topic>, TopicConfig)>,
+    /// The memory of the batches, as the memory alarm knows it. `None`: no record has been queued yet.
+    waiting: Option<WaitingMemory>,
 }
 
 /// The offset of a batch's first record, if any is stored, and what has become of the others.
@@ -244,6 +246,12 @@ pub(crate) fn check_key(config: &TopicConfig, has_key: bool) -> Result<(), Error
 }
 
 impl State {
+    /// Stops counting the memory of a batch that has been answered, and returns the remaining batches.
+    fn end_batch(&mut self, memory_bytes: usize) -> &mut Batches<Arc<BatchResult>> {
+        self.waiting.as_mut().expect("the batch was counted when it was queued").release(memory_bytes);
+        &mut self.batches
+    }
+
     fn config(&mut self, topic: &Arc<Topic>) -> TopicConfig {
         self.parsed.take_if(|(parsed, _)| !Arc::ptr_eq(parsed, topic));
         self.parsed.get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic))).1
@@ -286,6 +294,7 @@ impl Sender {
         };
         // Counted under the lock, so that the sender cannot subtract these bytes first.
         queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
+        state.waiting.get_or_insert_with(|| queues.node.memory.count_waiting(0)).grow(queued.added_bytes);
         if queued.starts_sending {
             tokio::spawn(Arc::clone(self).send_batches(Arc::clone(queues)));
         }
@@ -354,7 +363,7 @@ impl Sender {
             }
             publisher.waiting_bytes.fetch_sub(memory_bytes, Ordering::Relaxed);
             publisher.batch_ended.notify_waiters();
-            next = self.state.lock().batches.pop(Some(&append));
+            next = self.state.lock().end_batch(memory_bytes).pop(Some(&append));
         }
     }
 

@@ -80,7 +80,9 @@ pub(crate) async fn submit(
     buffer: RequestBuffer,
     received: Option<&mut RequestPermit>,
 ) -> Result<(PendingReply, Duration), Fault> {
+    let body_bytes = body.len();
     let (request, permit) = call.decode::<Request>(body).await?;
+    let mut waiting = None;
     if request.acks == 0 {
         // Nobody would hear of a refusal.
         call.broker.wait_for_quota(Meter::BytesIn).await;
@@ -90,6 +92,7 @@ pub(crate) async fn submit(
             && let Some(received) = received
         {
             received.keep_share_only();
+            waiting = Some(call.client.server.pool.broker.memory().count_waiting(body_bytes));
         }
     }
     let mut options = append_options(&call, &request, buffer);
@@ -109,6 +112,7 @@ pub(crate) async fn submit(
     }
     let submitting = submit_topics(&call, &options, request.topic_data.into_iter().zip(found));
     let topics = call.broker.gather_batches(submitting).await;
+    drop(waiting);
     // The memory of the decoded request counts until its response is sent.
     permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
     let pause = call.broker.quota_pause(Meter::BytesIn);

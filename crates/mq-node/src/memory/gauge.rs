@@ -3,6 +3,9 @@
 //! The counts of state and the pool's permits are estimates, and some memory is in neither. So the memory is also measured,
 //! and near the limit the broker raises an *alarm*, as RabbitMQ does. New records are what makes most memory grow, so the
 //! alarm blocks them. Reads, acknowledgements and operators continue, because they are what frees memory.
+//!
+//! What blocked producers hold is freed only by storing it (see `waiting`). So all memory counts for raising the alarm, but
+//! the alarm ends as soon as the other memory is below the threshold, and the producers then get some time to drain.
 
 use super::{Footprint, MemoryLimit, MemoryPool};
 use crate::shards::inbox::Inboxes;
@@ -22,6 +25,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The alarm ends when the memory has been below its threshold for this long. A second, lower threshold would never be
 /// reached by a broker whose stored state lies between the two.
 const CALM_TIME_MIN: Duration = Duration::from_secs(1);
+/// For this long after an alarm, the waiting memory raises no new one. Blocked batches are retried after a pause, and would
+/// miss a shorter time.
+const DRAIN_TIME: Duration = Duration::from_secs(3);
 /// How often the log says at most that the alarm is raised.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -81,6 +87,15 @@ impl Reading {
     fn is_high(&self, limit: MemoryLimit) -> bool {
         self.measured_bytes().is_some_and(|bytes| bytes >= limit.alarm_bytes())
     }
+
+    /// This reading without the waiting memory. Not every system counts socket buffers, so they never offset the heap.
+    fn without(self, waiting: Footprint) -> Reading {
+        let footprint = self.footprint.map(|all| Footprint {
+            heap_bytes: all.heap_bytes.saturating_sub(waiting.heap_bytes),
+            socket_bytes: all.socket_bytes.saturating_sub(waiting.socket_bytes),
+        });
+        Reading { footprint, ..self }
+    }
 }
 
 impl MemoryPool {
@@ -109,16 +124,29 @@ impl MemoryPool {
 /// Decides when the alarm is raised.
 #[derive(Default)]
 struct Alarm {
-    /// When the memory was last at or above the threshold.
+    /// When the memory that counts was last at or above the threshold.
     high_at: Option<Instant>,
 }
 
 impl Alarm {
-    fn is_raised(&mut self, is_high: bool, now: Instant) -> bool {
-        if is_high {
+    /// Takes a reading. `waiting` measures the waiting memory.
+    fn is_raised(
+        &mut self,
+        reading: Reading,
+        limit: MemoryLimit,
+        waiting: impl FnOnce() -> Footprint,
+        now: Instant,
+    ) -> bool {
+        if reading.is_high(limit)
+            && (!self.is_raised_or_draining(now) || reading.without(waiting()).is_high(limit))
+        {
             self.high_at = Some(now);
         }
         self.high_at.is_some_and(|at| now - at < CALM_TIME_MIN)
+    }
+
+    fn is_raised_or_draining(&self, now: Instant) -> bool {
+        self.high_at.is_some_and(|at| now - at < CALM_TIME_MIN + DRAIN_TIME)
     }
 }
 
@@ -149,7 +177,8 @@ pub(crate) async fn run(
         limits.bytes[StateKind::Keys] =
             key_pace.ceiling_bytes(used_bytes, limits.bytes[StateKind::Keys], key_window_ms, now_ms);
         reading.pressure = limits.pressure(reading.state);
-        if alarm.is_raised(reading.is_high(limit), Instant::now()) {
+        let now = Instant::now();
+        if alarm.is_raised(reading, limit, || memory.measure_waiting(), now) {
             reading.pressure = reading.pressure.with(Pressure::ALARM);
         }
         let is_new_alarm = reading.is_alarmed() && !before.is_alarmed();
@@ -169,7 +198,7 @@ pub(crate) async fn run(
                 tracing::warn!("this broker {message}");
             }
         }
-        memory.give_way(reading.state.total(), reading.is_alarmed());
+        memory.give_way(reading.state.total(), alarm.is_raised_or_draining(now));
     }
 }
 
@@ -185,11 +214,25 @@ mod tests {
         let (limit, begun, mut alarm) = (MemoryLimit::new(256 * MIB), Instant::now(), Alarm::default());
         let mut at = |ms, mib: u64| {
             let footprint = Some(Footprint { heap_bytes: mib << 20, socket_bytes: 0 });
-            let is_high = Reading { footprint, ..Reading::default() }.is_high(limit);
-            alarm.is_raised(is_high, begun + Duration::from_millis(ms))
+            let reading = Reading { footprint, ..Reading::default() };
+            alarm.is_raised(reading, limit, Footprint::default, begun + Duration::from_millis(ms))
         };
         assert_eq!([at(0, 203), at(100, 204), at(200, 203), at(1_099, 203)], [false, true, true, true]);
         assert!(!at(1_100, 203));
+    }
+
+    #[test]
+    fn waiting_memory_raises_the_alarm_but_only_other_memory_prolongs_it() {
+        let (limit, begun, mut alarm) = (MemoryLimit::new(256 * MIB), Instant::now(), Alarm::default());
+        let waiting = || Footprint { heap_bytes: 20 << 20, socket_bytes: 50 << 20 };
+        let mut at = |ms, mib: u64| {
+            let footprint = Some(Footprint { heap_bytes: mib << 20, socket_bytes: 0 });
+            let reading = Reading { footprint, ..Reading::default() };
+            alarm.is_raised(reading, limit, waiting, begun + Duration::from_millis(ms))
+        };
+        assert_eq!([at(0, 223), at(999, 223), at(1_000, 223), at(3_999, 223)], [true, true, false, false]);
+        assert!(at(4_000, 223), "the time to drain is over");
+        assert_eq!([at(5_000, 223), at(5_100, 224), at(6_100, 224)], [false, true, true]);
     }
 
     #[test]

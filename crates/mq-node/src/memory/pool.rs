@@ -6,6 +6,7 @@ use super::cache::{Cache, CacheEntries, CachePart};
 use super::gauge::Gauge;
 use super::limit::MemoryLimit;
 use super::purpose::Purpose;
+use super::waiting::Waiting;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,7 @@ pub struct MemoryPool {
     lender: Arc<Lender>,
     budgets: Arc<Mutex<Vec<(Purpose, Budget)>>>,
     pub(crate) gauge: Arc<Gauge>,
+    pub(super) waiting: Arc<Waiting>,
 }
 
 impl MemoryPool {
@@ -28,6 +30,7 @@ impl MemoryPool {
             lender: Lender::new(limit.pool_bytes()),
             budgets: Arc::default(),
             gauge: Arc::default(),
+            waiting: Arc::default(),
         }
     }
 
@@ -68,10 +71,24 @@ impl MemoryPool {
         usage
     }
 
-    /// Leaves room for this much stored state, and empties the caches while the alarm is raised.
-    pub(super) fn give_way(&self, state_bytes: usize, is_alarmed: bool) {
+    /// The memory of the requests that have been received and are not handled yet. Idle connections keep their flow-control
+    /// windows without filling them, so the windows count only if some records wait.
+    pub(super) fn input_bytes(&self, are_records_waiting: bool) -> usize {
+        let holds_input = |purpose: Purpose| {
+            purpose.is_for_requests() || (purpose == Purpose::Windows && are_records_waiting)
+        };
+        let budgets = self.budgets.lock();
+        budgets
+            .iter()
+            .filter(|(purpose, _)| holds_input(*purpose))
+            .map(|(_, budget)| budget.used_bytes())
+            .sum()
+    }
+
+    /// Leaves room for this much stored state, and empties the caches while memory is short.
+    pub(super) fn give_way(&self, state_bytes: usize, is_short: bool) {
         let taken_bytes = self.limit.state_in_pool_bytes(state_bytes);
-        self.lender.update(|ledger| ledger.set_pressure(taken_bytes, is_alarmed));
+        self.lender.update(|ledger| ledger.set_pressure(taken_bytes, is_short));
     }
 
     /// Sets a reserve aside, and returns its size.

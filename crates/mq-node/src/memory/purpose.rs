@@ -66,6 +66,18 @@ impl Purpose {
         }
     }
 
+    /// True if the memory holds requests that a producer may have sent.
+    pub(super) fn is_for_requests(self) -> bool {
+        matches!(
+            self,
+            Purpose::Requests
+                | Purpose::OrdinaryRequests
+                | Purpose::InterleavedRequests
+                | Purpose::RepeatedRequests
+                | Purpose::ReadAhead
+        )
+    }
+
     /// The reserve of each budget or cache with this purpose. Never 0, since progress depends on the reserve.
     pub(super) fn reserve_bytes(self, pool_bytes: usize) -> usize {
         let parts_count = match self {
