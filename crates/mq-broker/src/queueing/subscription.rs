@@ -57,6 +57,8 @@ struct Shared {
     changed: Notify,
     /// Wakes [`Subscription::until_lost`], which most changes do not concern.
     has_lost: Notify,
+    /// Held by the task that gets the consumer's next room, so that a busy queue does not starve its other ones.
+    room_order: tokio::sync::Mutex<()>,
     /// Ends the pulls for records.
     cancelled: CancellationToken,
     /// Ends the tasks of the feeds.
@@ -162,6 +164,7 @@ impl Subscription {
             state: Mutex::new(state),
             changed: Notify::new(),
             has_lost: Notify::new(),
+            room_order: tokio::sync::Mutex::default(),
             cancelled: CancellationToken::new(),
             closed: CancellationToken::new(),
             is_stop_expected,

@@ -28,6 +28,16 @@ async fn subscribe_many(broker: &Broker, of: &QueuePartition, count: usize) -> V
     futures::future::join_all((0..count).map(|_| subscribe(broker, of, options(1)))).await
 }
 
+async fn grow_to_three(broker: &Broker) {
+    let grow = Request::AddPartitions {
+        name: "jobs".to_owned(),
+        topic_id: None,
+        partition_count: 3,
+        validate_only: false,
+    };
+    client(broker).change_metadata(grow).await.unwrap();
+}
+
 /// The next delivery to any of these, and who has got it.
 async fn next_of(workers: &[Subscription]) -> (usize, Locked) {
     let any = select_all(workers.iter().map(|worker| Box::pin(worker.next())));
@@ -85,19 +95,33 @@ async fn a_burst_is_divided_and_no_worker_exceeds_its_prefetch() {
     assert_eq!(next_of(&workers).await.0, *index);
 }
 
+#[tokio::test]
+async fn the_backlog_of_one_queue_does_not_starve_a_workers_other_queue() {
+    let broker = start().await;
+    let mut queues = Vec::new();
+    for topic in ["first", "second"] {
+        create(&broker, topic, 1).await;
+        queues.push(queue(&broker, topic, &[]).await.queue);
+        produce(&broker, topic, 0, &["job"; 40]).await;
+    }
+    let workers = [client(&broker).queues().subscribe(queues, options(1)).await.unwrap()];
+
+    let mut first_count = 0;
+    for _ in 0..40 {
+        let (_, locked) = next_of(&workers).await;
+        first_count += usize::from(locked.from.queue.topic.name == "first");
+        answer(&workers[0], &locked, Verdict::Accept).await;
+    }
+    assert!((10..=30).contains(&first_count), "{first_count} of 40 jobs are of the first queue");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_follow_new_partitions_a_single_consumer_and_the_end_of_their_queue() {
     let broker = start().await;
     create(&broker, "jobs", 2).await;
     let jobs = queue(&broker, "jobs", &[]).await;
     let workers = subscribe_many(&broker, &jobs, 2).await;
-    let grow = Request::AddPartitions {
-        name: "jobs".to_owned(),
-        topic_id: None,
-        partition_count: 3,
-        validate_only: false,
-    };
-    client(&broker).change_metadata(grow).await.unwrap();
+    grow_to_three(&broker).await;
     produce(&broker, "jobs", 2, &["new"]).await;
     let (index, locked) = next_of(&workers).await;
     answer(&workers[index], &locked, Verdict::Accept).await;
@@ -123,7 +147,8 @@ async fn workers_follow_new_partitions_a_single_consumer_and_the_end_of_their_qu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_broker_leaves_records_to_another_and_both_outlast_a_leader() {
     let mut cluster = start_three().await;
-    create(&cluster[1], "jobs", 3).await;
+    cluster.create("jobs", Some(3)).await;
+    grow_to_three(&cluster[1]).await;
     let jobs = queue(&cluster[1], "jobs", &[]).await;
     for broker in [2, 3] {
         eventually(async || {

@@ -179,16 +179,16 @@ impl Dispatcher {
         announced.1.clone()
     }
 
-    /// Waits for a member's turn; `None`: it has left. The future may be dropped.
-    pub(super) async fn next_turn(
+    /// Lets a member wait for its turn. The channel closes if the member leaves, and may be dropped.
+    pub(super) fn next_turn(
         self: &Arc<Self>,
         member: ConsumerId,
         room_count: u64,
         prefetch: Prefetch,
-    ) -> Option<Turn> {
+    ) -> oneshot::Receiver<Turn> {
         let (sender, turn) = oneshot::channel();
         self.change(|state| state.rules.wait(member, room_count, prefetch, sender));
-        turn.await.ok()
+        turn
     }
 
     /// Completes when the members can get no more records.

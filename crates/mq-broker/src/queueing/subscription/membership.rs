@@ -93,6 +93,7 @@ impl Shared {
     ) -> Result<(), Error> {
         let mut was_in_vain = false;
         loop {
+            let mut place = Some(self.room_order.lock().await);
             let with_room = |state: &mut State| {
                 let room_count = state.consumer.room_count();
                 (state.pulled.is_empty() && room_count > 0)
@@ -103,8 +104,13 @@ impl Shared {
                 credit.until_room().await;
             }
 
-            let Some(mut turn) = dispatcher.next_turn(self.id, room_count, prefetch).await else {
-                return Ok(());
+            let mut next = dispatcher.next_turn(self.id, room_count, prefetch);
+            let mut turn = if let Ok(turn) = next.try_recv() {
+                turn
+            } else {
+                place = None;
+                let Ok(turn) = next.await else { return Ok(()) };
+                turn
             };
             let Some(feed) = self.feed(queue.id, turn.grant.partition) else {
                 // Another member has seen the new partition first.
@@ -113,6 +119,7 @@ impl Shared {
             };
             let has_returned = |state: &mut State| (!state.consumer.is_returning(feed.id)).then_some(());
             _ = timeout(RETURN_WAIT, self.wait_for(has_returned)).await;
+            drop(place);
 
             // A partition whose pull fails is watched again.
             let Some(pulled) = feed.pull_granted(self, &turn.grant).await else { continue };
