@@ -178,7 +178,7 @@ impl Replica {
         };
         step(&mut self.healing, &mut context);
 
-        let HealingTurn { status, orders, turn, .. } = context;
+        let HealingTurn { status, orders, .. } = context;
         for order in orders {
             match order {
                 Order::Mark(health) => self.core.writes.next_write().health = Some(health),
