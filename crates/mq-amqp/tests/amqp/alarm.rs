@@ -89,5 +89,10 @@ async fn the_alarm_ends_if_only_the_blocked_messages_keep_the_memory_high() {
 
     // The threshold is 204 MiB, and the messages take nearly 8 MiB.
     heap_mib.store(208, Ordering::Relaxed);
-    publisher.confirms(0, MESSAGES_COUNT).await;
+    let confirm = publisher.method().await;
+    let Method::BasicAck { delivery_tag, .. } = confirm else { panic!("{confirm:?}") };
+
+    // Storing frees the messages, which this probe cannot measure by itself.
+    heap_mib.store(200, Ordering::Relaxed);
+    publisher.confirms(delivery_tag, MESSAGES_COUNT).await;
 }
