@@ -1,7 +1,7 @@
 //! Compaction in a simulated broker. Its steps come after ticks and rounds, where `mq-node` has a thread. The checker
 //! is shown the log before and after each pass.
 
-use crate::broker::{Broker, ExitReason};
+use crate::broker::{Broker, ExitReason, Process};
 use crate::context::SimContext;
 use crate::random::Random;
 use crate::run_config::Scenario;
@@ -69,6 +69,11 @@ impl CompactionOptions {
 }
 
 impl Compaction {
+    /// The compaction of a process whose engine has ordered a pass.
+    pub(crate) fn of(process: &mut Process) -> &mut Compaction {
+        process.compaction.as_mut().expect("this run compacts")
+    }
+
     /// Makes this replica's pass the next one, if the pass has not begun.
     pub(crate) fn hurry(&mut self, quorum: QuorumId, replica: ReplicaId) {
         let at = self.waiting.iter().position(|order| order.quorum == quorum && order.replica == replica);

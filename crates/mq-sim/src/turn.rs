@@ -3,6 +3,7 @@
 
 use crate::broker::{Broker, ExitReason};
 use crate::clients::HIDDEN_TOPICS;
+use crate::compaction::Compaction;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
 use crate::queue_judge::Scene;
@@ -183,12 +184,8 @@ impl Broker {
             Effect::Supply { quorum, replica, entries } => {
                 self.supply((quorum, replica), entries, context)?;
             }
-            Effect::Compact(order) => {
-                process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
-            }
-            Effect::HurryCompaction { quorum, replica } => {
-                process.compaction.as_mut().expect("this run compacts").hurry(quorum, replica);
-            }
+            Effect::Compact(order) => Compaction::of(process).waiting.push_back(order),
+            Effect::HurryCompaction { quorum, replica } => Compaction::of(process).hurry(quorum, replica),
             Effect::Publish { quorum, view } => {
                 context.history.published(context.queue.now_us(), quorum, &view);
                 if let Some(archive) = &mut context.archive {
