@@ -30,6 +30,14 @@ const PULL_RECORDS_MAX_COUNT: u32 = 8_192;
 /// delivered wait.
 const BYTES_PER_FAILED_MIN: u64 = 128;
 
+/// What a waiting pull keeps of its presence. See [`WaitingPull`] for the fields.
+#[derive(Clone, Copy)]
+struct Caller {
+    consumer: Option<ConsumerId>,
+    is_of_holder: bool,
+    has_local_rival: bool,
+}
+
 impl Queue {
     /// Takes a pull. Returns its reply if that has to wait for commands: the consumer has left.
     pub(super) fn pull(
@@ -62,7 +70,6 @@ impl Queue {
 
         let known = consumer.and_then(|id| self.consumers.all.get(&id));
         let is_detached = consumer.is_some() && known.is_none_or(|known| known.detached_by.is_some());
-        let priority = known.map_or(0, |known| known.priority);
         let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
         if !is_heard || is_detached || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
             let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(context) };
@@ -72,6 +79,14 @@ impl Queue {
 
         let is_of_holder =
             role == Some(Role::Holder) && known.is_some_and(|known| known.dispatcher.is_none());
+        self.add_waiting(id, &pull, Caller { consumer, is_of_holder, has_local_rival }, context);
+        Ok(None)
+    }
+
+    fn add_waiting(&mut self, id: RequestId, pull: &Pull, caller: Caller, context: &mut TurnContext<'_>) {
+        let Caller { consumer, is_of_holder, has_local_rival } = caller;
+        let known = consumer.and_then(|id| self.consumers.all.get(&id));
+        let priority = known.map_or(0, |known| known.priority);
         let is_idle = known.is_some_and(|known| known.held_count == 0);
         let wait_ms = pull.wait_ms.min(if is_idle { IDLE_WAIT_MS_MAX } else { PULL_WAIT_MS_MAX });
         if self.pulls.len() >= WAITING_PULLS_MAX_COUNT + self.consumers.all.len() {
@@ -108,13 +123,18 @@ impl Queue {
             arrival_end: context.offsets.end,
             last_return,
         });
-        Ok(None)
     }
 
     /// Answers the oldest pull of this consumer, or of none, without records.
     pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, context: &mut TurnContext<'_>) {
         if let Some(rank) = self.pulls.oldest_of(consumer) {
             self.answer(rank, self.nothing(context), context);
+        }
+    }
+
+    pub(super) fn end_pulls_of_consumers(&mut self, context: &mut TurnContext<'_>) {
+        for id in Vec::from_iter(self.pulls.iter().filter_map(|pull| pull.consumer)) {
+            self.end_pull(Some(id), context);
         }
     }
 

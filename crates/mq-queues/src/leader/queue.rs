@@ -197,9 +197,7 @@ impl Queue {
 
         // An idle consumer's pull would keep the old duration for its next locks.
         if self.config.lock_ms != listed.config.lock_ms {
-            for id in Vec::from_iter(self.pulls.iter().filter_map(|pull| pull.consumer)) {
-                self.end_pull(Some(id), context);
-            }
+            self.end_pulls_of_consumers(context);
         }
 
         let has_new_filter = self.filter.follow(listed);
@@ -456,6 +454,10 @@ impl Queue {
         let now_ms = context.now_ms();
         if self.filter.expire_wishes(now_ms) {
             self.rebuild(context.backlog(self.id));
+        }
+        // New pulls are refused after a hand-over, and an idle one would still get records that the standby delivers too.
+        if context.image.catalog.hand_over.is_some() {
+            self.end_pulls_of_consumers(context);
         }
         self.waiting.expire(now_ms);
         leases::expire(self, context);

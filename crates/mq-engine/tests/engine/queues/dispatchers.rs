@@ -1,7 +1,8 @@
 //! A leader and the dispatchers of brokers, and consumers that are idle.
 
-use super::{PLAIN, Queue};
+use super::{DELIVER_AT_HEADER, PLAIN, Queue};
 use mq_model::api::{Error, RequestId};
+use mq_model::controller::ArchiveAction;
 use mq_model::queues::{
     ConsumerId, IDLE_WAIT_MS_MAX, LEASE_MS, Operation, Prefetch, Pull, Role, Token, Verdict,
 };
@@ -182,4 +183,24 @@ fn an_idle_pull_is_answered_on_time_and_its_queue_is_not_abandoned_at_once() {
     queue.broker.pass(LEASE_MS);
     let summary = queue.summary();
     assert_eq!((summary.subscribers_count, summary.is_abandoned), (0, false));
+}
+
+#[test]
+fn an_idle_pull_gets_nothing_after_a_hand_over_to_the_standby() {
+    let mut queue = Queue::with(&[]);
+    queue.take_first_backup();
+    let mut holder = queue.join(1, Role::Subscriber).unwrap();
+    queue.send_with(DELIVER_AT_HEADER, queue.broker.now.wall_ms + 5_000);
+    let presence = Some(holder.presence(Role::Subscriber));
+    let pull = queue.ask(Operation::Pull(Pull {
+        presence,
+        records_max: 1,
+        wait_ms: IDLE_WAIT_MS_MAX,
+        ..Pull::default()
+    }));
+    queue.broker.settle();
+
+    queue.broker.control(ArchiveAction::HandOver("last".to_owned()).into()).unwrap();
+    queue.broker.pass(6_000);
+    assert_eq!(queue.got(&mut holder, pull), Some(vec![]));
 }

@@ -7,6 +7,16 @@ use mq_model::controller::{ArchiveAction, QueueAction};
 use mq_model::queues::{Cause, Operation, Reply};
 
 impl Queue {
+    pub(super) fn take_first_backup(&mut self) {
+        for action in
+            [ArchiveAction::Open(()), ArchiveAction::Want("first".to_owned()), ArchiveAction::Begin(1)]
+        {
+            self.broker.control(action.into()).unwrap();
+        }
+        let backup = self.broker.image.catalog.attempt.clone();
+        self.broker.control(ArchiveAction::Commit(backup).into()).unwrap();
+    }
+
     /// Commits records, and returns the outcome of their scan instead of giving it to the engine.
     fn send_unread(&mut self, count: usize) -> Input {
         self.broker.ask(produce(batch(&vec![PLAIN; count])));
@@ -83,12 +93,7 @@ fn a_waiting_purge_is_refused_when_its_queue_is_deleted() {
 #[test]
 fn a_waiting_purge_changes_nothing_after_a_hand_over() {
     let mut queue = Queue::with(&[]);
-    for action in [ArchiveAction::Open(()), ArchiveAction::Want("first".to_owned()), ArchiveAction::Begin(1)]
-    {
-        queue.broker.control(action.into()).unwrap();
-    }
-    let backup = queue.broker.image.catalog.attempt.clone();
-    queue.broker.control(ArchiveAction::Commit(backup).into()).unwrap();
+    queue.take_first_backup();
 
     let scanned = queue.send_unread(1);
     let purge = queue.begin_purge();
