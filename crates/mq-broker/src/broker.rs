@@ -14,7 +14,7 @@ use crate::figures::metrics::Measured;
 use crate::figures::totals;
 use crate::keyed::drained::Drained;
 use crate::keyed::lanes::SharedCalls;
-use crate::queueing::Queues;
+use crate::queueing::{Dispatchers, Queues};
 use crate::responses::SlowClients;
 use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
@@ -61,6 +61,7 @@ pub(crate) struct Parts {
     pub(crate) shared_calls: Arc<mq_node::lanes::Lanes<SharedCalls>>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) queues: Arc<Queues>,
+    pub(crate) dispatchers: Arc<Dispatchers>,
     pub(crate) surveyor: Arc<Surveyor>,
     pub(crate) measured: Measured,
     pub(crate) history: Arc<History>,

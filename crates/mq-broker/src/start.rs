@@ -93,6 +93,7 @@ async fn start(
         }),
         drained: Default::default(),
         shared_calls: mq_node::lanes::Lanes::new(crate::keyed::lanes::SharedCalls),
+        dispatchers: Arc::default(),
         queues: Arc::new(Queues::new(
             node(),
             Arc::clone(&coordinators),

@@ -24,7 +24,7 @@ const _: () =
     assert!(size_of::<(Range<Offset>, Status)>() <= 72, "larger runs need a larger part of the memory limit");
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
-/// What a run of dead records counts for besides its reason, in bytes.
+/// The bytes that a run of dead records counts besides its reason.
 const DEATH_BYTES: u64 = 16;
 /// The bytes that a kept lock counts.
 const KEPT_LOCK_BYTES: u64 = 128;

@@ -52,7 +52,7 @@ use mq_types::{BrokerId, Index, Offset, Term};
 use queue::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use sweeps::{SweepKind, Sweeps};
+use sweeps::Sweeps;
 
 /// How often the shell is told how the queues stand, in ms.
 const SUMMARY_INTERVAL_MS: u64 = 500;
@@ -367,16 +367,8 @@ impl Leader {
             Operation::ReleaseLocks(which) => {
                 return Ok(Some(Reply::Changed(queue.release_locks(&which.offsets, context))));
             }
-            Operation::Redrive(which) if which.offsets.is_empty() => {
-                return Ok(self.sweeps.begin(id, queue, SweepKind::Redrive, context));
-            }
-            Operation::Redrive(which) => {
-                self.sweeps.note_redrive(context.entry);
-                return Ok(Some(Reply::Changed(queue.redrive_named(which.offsets, context))));
-            }
-            Operation::Purge(only_dead) => {
-                return Ok(self.sweeps.begin(id, queue, SweepKind::Purge { only_dead }, context));
-            }
+            Operation::Redrive(which) => return Ok(self.sweeps.redrive(id, queue, which.offsets, context)),
+            Operation::Purge(only_dead) => return Ok(self.sweeps.purge(id, queue, only_dead, context)),
             Operation::Restart(from) => {
                 queue.restart(Offset(from), context)?;
                 self.opening = Some(context.entry);

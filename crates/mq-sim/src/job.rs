@@ -120,46 +120,51 @@ impl JobOptions {
         };
         options.queues[1].ready_records_max = random.one_in(4).then(|| random.scaled(1..=50) - 1);
         options.queues[1].has_single_consumer = random.one_in(5);
-        match random.below(8) {
-            0 => {
-                options.habit = Some(Habit::GiveBack);
-                options.has_greedy_workers = false;
-                options.queues[1].ready_records_max = None;
-                options.queues[1].has_single_consumer = false;
-            }
-            1 | 2 => {
-                options.habit = Some(Habit::PutOff);
-                options.deletes_acked = true;
-            }
-            3 => {
-                options.habit = Some(Habit::RejectBackwards);
-                options.queues[1].keeps_dead_letters = true;
-            }
-            4 => {
-                options.habit = Some(Habit::Finish);
-                options.queues[1].has_single_consumer = true;
-                options.has_stalled_worker = true;
-                options.reports_discards = true;
-            }
-            5 => {
-                options.has_greedy_workers = true;
-                options.queues[1].limit_tightly(random);
-            }
-            6 => {
-                options.habit = Some(Habit::Crash);
-                options.queues[1].attempts_max = random.between(1..=3) as u32;
-                options.queues[1].keeps_dead_letters = true;
-            }
-            _ => {
-                options.habit = random.one_in(2).then_some(Habit::PutOff);
-                options.ttl_from = Some(random.between(10..=100));
-            }
-        }
+        options.draw_habit(random);
         options.has_sessions = random.one_in(3);
         if random.one_in(3) {
             options.lookahead_records_max = 2;
         }
         options
+    }
+
+    /// Draws a habit of the workers, and the options that give it an effect.
+    fn draw_habit(&mut self, random: &mut Random) {
+        match random.below(8) {
+            0 => {
+                self.habit = Some(Habit::GiveBack);
+                self.has_greedy_workers = false;
+                self.queues[1].ready_records_max = None;
+                self.queues[1].has_single_consumer = false;
+            }
+            1 | 2 => {
+                self.habit = Some(Habit::PutOff);
+                self.deletes_acked = true;
+            }
+            3 => {
+                self.habit = Some(Habit::RejectBackwards);
+                self.queues[1].keeps_dead_letters = true;
+            }
+            4 => {
+                self.habit = Some(Habit::Finish);
+                self.queues[1].has_single_consumer = true;
+                self.has_stalled_worker = true;
+                self.reports_discards = true;
+            }
+            5 => {
+                self.has_greedy_workers = true;
+                self.queues[1].limit_tightly(random);
+            }
+            6 => {
+                self.habit = Some(Habit::Crash);
+                self.queues[1].attempts_max = random.between(1..=3) as u32;
+                self.queues[1].keeps_dead_letters = true;
+            }
+            _ => {
+                self.habit = random.one_in(2).then_some(Habit::PutOff);
+                self.ttl_from = Some(random.between(10..=100));
+            }
+        }
     }
 
     /// Whether the workers of this queue have this habit.

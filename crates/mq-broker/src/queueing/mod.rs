@@ -27,6 +27,7 @@ pub use mq_queues::client::publisher::Oversize;
 pub use publisher::{Publisher, Receipt};
 pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
+pub(crate) use subscription::Dispatchers;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription, WorkerOptions};
 
 use crate::amqp::{AttachedExchanges, keep_topics_of_groups};
@@ -60,7 +61,6 @@ pub(crate) struct Queues {
     pub(crate) publisher: Publisher,
     pub(crate) discards: discards::UnreportedDiscards,
     held_locks: Option<Arc<subscription::HeldLocks>>,
-    dispatchers: subscription::Dispatchers,
     last_number: AtomicU64,
     /// How many partitions the cluster may have.
     partitions_max: u32,
@@ -84,7 +84,6 @@ impl Queues {
             producer_ids,
             exchanges: Default::default(),
             discards: Default::default(),
-            dispatchers: Default::default(),
             last_number: Default::default(),
             partitions_max,
             is_stop_expected: Default::default(),

@@ -10,7 +10,7 @@ mod membership;
 mod options;
 mod shared_credit;
 
-pub(super) use dispatcher::Dispatchers;
+pub(crate) use dispatcher::Dispatchers;
 pub(super) use held_locks::HeldLocks;
 pub use options::{SubscribeOptions, WorkerOptions};
 pub use shared_credit::SharedCredit;

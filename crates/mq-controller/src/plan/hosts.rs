@@ -7,7 +7,7 @@ use mq_model::image::{HostSettings, Policy, Topology};
 use mq_model::pattern::PartialPattern;
 use prost::Message;
 
-/// What to do at a limit that follows from the memory limit.
+/// The advice for a limit that follows from the memory limit.
 pub(super) const LIMIT_ADVICE: &str = "delete some, or raise limits.memory_bytes_max if that is below 1 GiB";
 /// The description and the tags of a host together, in bytes.
 const SETTINGS_BYTES_MAX: usize = 4 << 10;

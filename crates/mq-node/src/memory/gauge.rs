@@ -4,7 +4,7 @@
 //! and near the limit the broker raises an *alarm*, as RabbitMQ does. New records are what makes most memory grow, so the
 //! alarm blocks them. Reads, acknowledgements and operators continue, because they are what frees memory.
 //!
-//! What blocked producers hold is freed only by storing it (see `waiting`). So all memory counts for raising the alarm, but
+//! Blocked producers free their memory only by storing it (see `waiting`). So all memory counts for raising the alarm, but
 //! the alarm ends as soon as the other memory is below the threshold, and the producers then get some time to drain.
 
 use super::{Footprint, MemoryLimit, MemoryPool};
@@ -88,7 +88,7 @@ impl Reading {
         self.measured_bytes().is_some_and(|bytes| bytes >= limit.alarm_bytes())
     }
 
-    /// This reading without the waiting memory. Not every system counts socket buffers, so they never offset the heap.
+    /// The reading without the waiting memory. Not every system counts socket buffers, so they never offset the heap.
     fn without(self, waiting: Footprint) -> Reading {
         let footprint = self.footprint.map(|all| Footprint {
             heap_bytes: all.heap_bytes.saturating_sub(waiting.heap_bytes),
@@ -223,7 +223,9 @@ mod tests {
 
     #[test]
     fn waiting_memory_raises_the_alarm_but_only_other_memory_prolongs_it() {
-        let (limit, begun, mut alarm) = (MemoryLimit::new(256 * MIB), Instant::now(), Alarm::default());
+        let limit = MemoryLimit::new(256 * MIB);
+        let begun = Instant::now();
+        let mut alarm = Alarm::default();
         let waiting = || Footprint { heap_bytes: 20 << 20, socket_bytes: 50 << 20 };
         let mut at = |ms, mib: u64| {
             let footprint = Some(Footprint { heap_bytes: mib << 20, socket_bytes: 0 });

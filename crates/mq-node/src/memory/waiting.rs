@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::coop::unconstrained;
 
-/// What a connection that is not being read holds outside the pool: its tasks, its read buffer, and a small message.
+/// The memory that an unread connection holds outside the pool: its tasks, its read buffer, and a small message.
 const BLOCKED_CONNECTION_BYTES: usize = 48 << 10;
 
 /// The socket of a client that may produce.

@@ -30,7 +30,7 @@ const SWAP_POLL: Duration = Duration::from_millis(2);
 /// The longest rest, for a step during which the process was paused or the disk hung.
 const REST_MAX: Duration = Duration::from_secs(5);
 
-/// What an engine asks of the compaction thread.
+/// An engine's request to the compaction thread.
 #[derive(Clone)]
 pub(crate) enum CompactionJob {
     Pass(CompactionOrder),

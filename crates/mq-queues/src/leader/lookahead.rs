@@ -144,7 +144,9 @@ impl Lookahead {
     }
 
     fn forget_key(&mut self, key: u64, offsets: Range<Offset>) {
-        if let Some(keys) = self.keys.as_mut().filter(|_| key != 0) {
+        if key != 0
+            && let Some(keys) = &mut self.keys
+        {
             Offset::each(offsets).for_each(|offset| keys.remove(key, offset));
         }
     }

@@ -30,7 +30,7 @@ const PULL_RECORDS_MAX_COUNT: u32 = 8_192;
 /// delivered wait.
 const BYTES_PER_FAILED_MIN: u64 = 128;
 
-/// What a waiting pull keeps of its presence. See [`WaitingPull`] for the fields.
+/// The part of its presence that a waiting pull keeps. See [`WaitingPull`] for the fields.
 #[derive(Clone, Copy)]
 struct Caller {
     consumer: Option<ConsumerId>,

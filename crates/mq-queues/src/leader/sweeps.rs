@@ -17,7 +17,7 @@ use std::ops::Range;
 const STEP_FACTOR: usize = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum SweepKind {
+enum SweepKind {
     Purge { only_dead: bool },
     Redrive,
 }
@@ -80,17 +80,38 @@ impl Sweeps {
         self.redriving.is_some() || self.unfinished.iter().any(|sweep| sweep.kind == SweepKind::Redrive)
     }
 
-    /// Notes that the entry of this turn redrives records.
-    pub(super) fn note_redrive(&mut self, entry: Index) {
-        self.redriving = Some(entry);
-    }
-
     pub(super) fn applied(&mut self, index: Index) {
         self.redriving.take_if(|entry| *entry <= index);
     }
 
+    /// Redrives the named records at once, or begins to redrive all if none is named. Returns the reply if it is finished.
+    pub(super) fn redrive(
+        &mut self,
+        id: RequestId,
+        queue: &mut Queue,
+        offsets: Vec<u64>,
+        context: &mut TurnContext<'_>,
+    ) -> Option<Reply> {
+        if offsets.is_empty() {
+            return self.begin(id, queue, SweepKind::Redrive, context);
+        }
+        self.redriving = Some(context.entry);
+        Some(Reply::Changed(queue.redrive_named(offsets, context)))
+    }
+
+    /// Begins a purge. Returns the reply if it is finished.
+    pub(super) fn purge(
+        &mut self,
+        id: RequestId,
+        queue: &mut Queue,
+        only_dead: bool,
+        context: &mut TurnContext<'_>,
+    ) -> Option<Reply> {
+        self.begin(id, queue, SweepKind::Purge { only_dead }, context)
+    }
+
     /// Begins a sweep. Returns its reply if one step has finished it.
-    pub(super) fn begin(
+    fn begin(
         &mut self,
         id: RequestId,
         queue: &mut Queue,

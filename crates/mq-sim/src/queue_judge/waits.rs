@@ -70,7 +70,10 @@ impl QueueJudge {
 
     /// Whether all jobs that a job waits for because of its key have certainly ended.
     fn is_turn_of(&self, queue: usize, job: &Job, offset: u64) -> bool {
-        let Some(key) = job.key.filter(|_| self.accounts[queue].options.has_key_order) else { return true };
+        if !self.accounts[queue].options.has_key_order {
+            return true;
+        }
+        let Some(key) = job.key else { return true };
 
         // A job whose producer got no answer may be there, and have any key. Ids begin at 1.
         let are_earlier_known = self.offsets_by_id.range(..=job.id).count() == usize::from(job.id);

@@ -31,6 +31,7 @@ pub(super) struct Dispatcher {
     pub(super) id: ConsumerId,
     key: (u64, i32),
     queues: Arc<Queues>,
+    listed_in: Arc<Dispatchers>,
     /// Members are authorized when they pull. A watch reveals nothing to a client.
     caller: Caller,
     /// Locked after [`Dispatchers`], never before.
@@ -89,14 +90,19 @@ pub(super) struct Joiner {
     pub(super) prefetch: Prefetch,
 }
 
-impl Dispatcher {
+impl Dispatchers {
     /// Adds a member to the queue's dispatcher, which is started if there is none. The leaders hear of it with the next
     /// [`Dispatcher::announce`].
-    pub(super) fn join(queues: &Arc<Queues>, queue: &ResolvedQueue, joiner: Joiner) -> Arc<Dispatcher> {
+    pub(super) fn join(
+        self: &Arc<Self>,
+        queues: &Arc<Queues>,
+        queue: &ResolvedQueue,
+        joiner: Joiner,
+    ) -> Arc<Dispatcher> {
         let key = (queue.id, joiner.priority);
-        let mut all = queues.dispatchers.0.lock();
+        let mut all = self.0.lock();
         let running = all.get(&key).and_then(Weak::upgrade).filter(|found| !found.ended.is_cancelled());
-        let dispatcher = running.unwrap_or_else(|| Dispatcher::new(queues, key));
+        let dispatcher = running.unwrap_or_else(|| Dispatcher::new(self, queues, key));
         all.insert(key, Arc::downgrade(&dispatcher));
 
         let mut state = dispatcher.state.lock();
@@ -108,13 +114,16 @@ impl Dispatcher {
         dispatcher.follow_partitions(queue);
         dispatcher
     }
+}
 
-    fn new(queues: &Arc<Queues>, key: (u64, i32)) -> Arc<Dispatcher> {
+impl Dispatcher {
+    fn new(listed_in: &Arc<Dispatchers>, queues: &Arc<Queues>, key: (u64, i32)) -> Arc<Dispatcher> {
         let id = queues.new_consumer_id();
         Arc::new(Dispatcher {
             id,
             key,
             queues: Arc::clone(queues),
+            listed_in: Arc::clone(listed_in),
             caller: Caller::new(Session::local("queues")),
             state: Mutex::new(State { rules: Rules::new(id, key.1), partitions: Vec::new(), revision: 0 }),
             announced: tokio::sync::Mutex::new((0, Ok(0))),
@@ -125,7 +134,7 @@ impl Dispatcher {
 
     /// Removes a member. The leaders hear of that with the next [`Dispatcher::announce`].
     pub(super) fn leave(self: &Arc<Self>, member: ConsumerId) {
-        let mut all = self.queues.dispatchers.0.lock();
+        let mut all = self.listed_in.0.lock();
         let mut state = self.state.lock();
         state.rules.leave(member);
         state.revision += 1;

@@ -32,7 +32,8 @@ impl Shared {
                 prefetch: consumer.prefetch(),
             }
         };
-        let dispatcher = Dispatcher::join(&self.session.parts.queues, queue, joiner);
+        let parts = &self.session.parts;
+        let dispatcher = parts.dispatchers.join(&parts.queues, queue, joiner);
         self.state.lock().dispatchers.insert(queue.id, dispatcher);
     }
 
