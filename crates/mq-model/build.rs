@@ -46,7 +46,7 @@ const SHARED_BYTES: [&str; 27] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 25] = [
+const BOXED: [&str; 26] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -69,6 +69,7 @@ const BOXED: [&str; 25] = [
     "groups.FactField.fact.packed_keys",
     "groups.Reply.reply.key",
     "groups.TransactionRequest.action.claim",
+    "queues.Presence.held",
     "queues.Reply.reply.described",
     "queues.Status.death",
     "queues.Status.failures",

@@ -92,6 +92,7 @@ struct Pending {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most requests are of the large kind")]
 enum Asked {
     Produce(Vec<Job>),
     Queue(usize, Operation),

@@ -21,7 +21,7 @@ fn options(records: u64) -> SubscribeOptions {
 }
 
 async fn subscribe(broker: &Broker, of: &QueuePartition, options: SubscribeOptions) -> Subscription {
-    client(broker).queues().subscribe(vec![of.queue.clone()], options).await.unwrap()
+    client(broker).queues().subscribe(vec![of.queue.clone()], options).await.expect("a subscription")
 }
 
 async fn subscribe_many(broker: &Broker, of: &QueuePartition, count: usize) -> Vec<Subscription> {
@@ -35,14 +35,14 @@ async fn grow_to_three(broker: &Broker) {
         partition_count: 3,
         validate_only: false,
     };
-    client(broker).change_metadata(grow).await.unwrap();
+    client(broker).change_metadata(grow).await.expect("more partitions");
 }
 
 /// The next delivery to any of these, and who has got it.
 async fn next_of(workers: &[Subscription]) -> (usize, Locked) {
     let any = select_all(workers.iter().map(|worker| Box::pin(worker.next())));
     let (locked, index, _) = timeout(LONG, any).await.expect("a record comes");
-    (index, locked.unwrap())
+    (index, locked.expect("a record"))
 }
 
 async fn answer(worker: &Subscription, locked: &Locked, verdict: Verdict) {

@@ -35,7 +35,7 @@ pub(super) fn plan_queue_change(
         None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
         Some(QueueAction::ConfigureGroup(configs)) => {
-            check_group_configs(configs, image, &change.name, options)?
+            check_group_configs(configs, image, &change.name, options)?;
         }
         Some(QueueAction::Declare(declare)) => {
             QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;

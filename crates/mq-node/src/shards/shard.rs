@@ -197,7 +197,7 @@ impl Shard {
                 }
                 Effect::Compact(order) => self.compact(CompactionJob::Pass(order)),
                 Effect::HurryCompaction { quorum, replica } => {
-                    self.compact(CompactionJob::Hurry { quorum, replica })
+                    self.compact(CompactionJob::Hurry { quorum, replica });
                 }
                 Effect::Verify { quorum, replica } => self.heal(HealingJob::Verify { quorum, replica }),
                 Effect::Heal(order) => self.heal(HealingJob::Heal(order)),

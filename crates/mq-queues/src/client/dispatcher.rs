@@ -5,7 +5,7 @@
 //! *watch* in each partition: a pull that locks nothing. When a watch finds records, the dispatcher *grants* them to the members
 //! that have waited longest. Each member then pulls for itself, so its locks, its session and its failures are its own.
 
-use mq_model::queues::{ConsumerId, Member, Prefetch, Presence, Pull, Pulled, Role, Tokens};
+use mq_model::queues::{ConsumerId, Member, Prefetch, Presence, Pull, Pulled, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The most members that a leader is told by name.
@@ -200,7 +200,7 @@ impl<W> Dispatcher<W> {
             sequence: self.sequence,
             answered: self.sequence - 1,
             role: role.into(),
-            held: Some(Tokens::default()),
+            held: Some(Box::default()),
             priority: self.priority,
             members_count: self.members_count(),
             members,

@@ -48,7 +48,7 @@ impl Holder {
     pub fn presence(&mut self, role: Role) -> Presence {
         self.sequence += 1;
         let valid = self.held.iter().filter(|(_, held)| !held.is_lost).map(|(token, _)| *token);
-        let held = (!self.is_known).then(|| Tokens { tokens: valid.collect() });
+        let held = (!self.is_known).then(|| Box::new(Tokens { tokens: valid.collect() }));
         let label = if self.is_known { String::new() } else { self.label.clone() };
         let Holder { consumer, sequence, answered, .. } = *self;
         Presence { consumer, sequence, answered, role: role.into(), held, label, ..Presence::default() }

@@ -121,7 +121,7 @@ impl Feed {
             match pulled {
                 Ok(()) => {}
                 Err(error) if shared.session.parts.queues.may_retry(&error) => {
-                    sleep(jittered(RETRY_PAUSE)).await
+                    sleep(jittered(RETRY_PAUSE)).await;
                 }
                 Err(error) => return error,
             }

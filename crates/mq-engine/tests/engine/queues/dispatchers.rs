@@ -44,9 +44,9 @@ impl Workers {
         loop {
             if let Some((member, grant)) = self.dispatcher.next_grant() {
                 let (id, consumer, feed) = &mut self.members[member];
-                let pull = consumer.pull_granted(*feed, &grant, |count| count).unwrap();
+                let pull = consumer.pull_granted(*feed, &grant, |count| count).expect("room for the grant");
                 let request = queue.ask(Operation::Pull(consumer.sending(*feed, &pull, false)));
-                let pulled = queue.pulled(request).unwrap();
+                let pulled = queue.pulled(request).expect("a reply at once");
                 consumer.pulled(*feed, &pulled, 0);
                 consumer.free_reserved(*feed, 0);
                 self.dispatcher.end_grant(&grant, Some(available_count(&pulled)));
@@ -61,7 +61,7 @@ impl Workers {
                 self.watch = None;
                 self.dispatcher.note_available(0, available_count(&pulled));
             } else {
-                queue.call(Operation::Pull(self.dispatcher.pull(0, 0, true))).unwrap();
+                queue.call(Operation::Pull(self.dispatcher.pull(0, 0, true))).expect("a renewed lease");
                 return got;
             }
         }

@@ -40,7 +40,7 @@ impl Queue {
 
     fn postpone_all(&mut self, tokens: Vec<Token>, postpone_ms: u64) {
         let acks = vec![Ack { postpone_ms, ..Ack::new(Verdict::Postpone, tokens) }];
-        self.call(Operation::Acknowledge(Acknowledge { acks })).unwrap();
+        self.call(Operation::Acknowledge(Acknowledge { acks })).expect("acknowledged");
     }
 }
 

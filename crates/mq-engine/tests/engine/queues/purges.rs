@@ -11,10 +11,10 @@ impl Queue {
         for action in
             [ArchiveAction::Open(()), ArchiveAction::Want("first".to_owned()), ArchiveAction::Begin(1)]
         {
-            self.broker.control(action.into()).unwrap();
+            self.broker.control(action.into()).expect("accepted");
         }
         let backup = self.broker.image.catalog.attempt.clone();
-        self.broker.control(ArchiveAction::Commit(backup).into()).unwrap();
+        self.broker.control(ArchiveAction::Commit(backup).into()).expect("committed");
     }
 
     /// Commits records, and returns the outcome of their scan instead of giving it to the engine.

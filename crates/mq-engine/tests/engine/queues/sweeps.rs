@@ -14,7 +14,7 @@ impl Queue {
                 ..Ack::new(Verdict::Reject, vec![*token])
             };
             self.call(Operation::Acknowledge(Acknowledge { acks: tokens.iter().map(reject).collect() }))
-                .unwrap();
+                .expect("rejected");
         }
     }
 
