@@ -125,6 +125,7 @@ mod tests {
         let (input, _output) = listener.accept().await.expect("a client has connected").0.into_split();
         let input = Arc::new(input);
         memory.watch_socket(&input);
+        input.try_read(&mut [0]).expect_err("a new connection counts as readable until it has been read");
         assert_eq!(memory.measure_waiting().heap_bytes, 0);
 
         drop(client);
