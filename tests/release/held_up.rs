@@ -1,13 +1,12 @@
-//! A limit that keeps records from waiting consumers is reported by health, as docs/guarantees.md promises.
+//! A stuck key with more records than the look-ahead holds does not keep other keys from consumers.
 
-use crate::archive::wait_for_finding;
 use crate::fixtures::brokers::{Clients, cluster_in};
 use crate::fixtures::subjects::records::{batch, record};
 use mq_proto::v1::PullRequest;
 use mq_tests::process::scratch;
 
 #[test]
-fn health_tells_when_one_key_holds_up_the_keys_behind_it() {
+fn a_stuck_key_holds_up_none_of_the_keys_behind_it() {
     let dir = scratch();
     let mut brokers = cluster_in(dir.path(), 1);
     brokers.start_all();
@@ -20,11 +19,8 @@ fn health_tells_when_one_key_holds_up_the_keys_behind_it() {
 
     let pull = PullRequest { group: "w".to_owned(), topics: vec!["t".to_owned()], ..PullRequest::default() };
     assert_eq!(grpc.call(&pull).locked.len(), 1);
-    std::thread::scope(|scope| {
-        let waiting =
-            scope.spawn(|| brokers.grpc(0).outcome(&PullRequest { max_wait_ms: Some(20_000), ..pull }));
-        assert!(wait_for_finding(&brokers, "NOT_DELIVERED", true).contains("key.order"));
-        brokers.ok("topic delete t --yes");
-        waiting.join().unwrap();
-    });
+    let locked = grpc.call(&PullRequest { max_wait_ms: Some(20_000), ..pull }).locked;
+    let offsets =
+        locked.iter().flat_map(|it| &it.deliveries).flat_map(|it| &it.record).map(|record| record.offset);
+    assert_eq!(Vec::from_iter(offsets), [70_000]);
 }

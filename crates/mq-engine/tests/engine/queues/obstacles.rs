@@ -8,7 +8,7 @@ use mq_types::batch::NewRecord;
 
 impl Queue {
     /// The obstacle in the summaries from which the broker derives its health.
-    fn reported(&mut self) -> String {
+    pub(super) fn reported(&mut self) -> String {
         let summary: Box<mq_model::queues::Summary> =
             self.call(Operation::DESCRIBE_AS_USE).and_then(TryInto::try_into).expect("it leads");
         summary.obstacle

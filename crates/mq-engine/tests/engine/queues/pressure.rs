@@ -67,6 +67,25 @@ fn locks_are_limited_under_pressure_and_a_waiting_pull_is_served_when_it_ends() 
 }
 
 #[test]
+fn a_stuck_key_that_fills_the_surplus_is_reported_until_the_pressure_ends() {
+    let mut queue = Queue::on_small_broker(&[("key.order", "true")]);
+    queue.press(Pressure::full(StateKind::Deliveries));
+    queue.send(&[NewRecord { key: Some(b"stuck"), ..PLAIN }; 1_000]);
+    queue.send(&[NewRecord { key: Some(b"other"), ..PLAIN }]);
+    assert_eq!(queue.pull_all(), [0]);
+
+    let mut holder = queue.join(1, Role::default()).expect("it may join");
+    let waiting = queue.wait(&mut holder, Role::default());
+    queue.broker.pass(200);
+    let reported = queue.reported();
+    assert!(reported.contains("later keys are not scanned"), "{reported}");
+
+    queue.press(Pressure::NONE);
+    queue.broker.pass(200);
+    assert_eq!(queue.got(&mut holder, waiting).expect("it is served"), [1_000]);
+}
+
+#[test]
 fn a_backlog_stops_growing_under_pressure_and_is_still_delivered() {
     let mut queue = Queue::on_small_broker(&[("priority.max", "9")]);
     let send = |queue: &mut Queue| (0..100).for_each(|number| queue.send_with(PRIORITY_HEADER, number % 2));
