@@ -55,9 +55,8 @@ impl Site {
     }
 }
 
-/// Takes the last backup, and promotes a standby to it. The primary keeps running.
-fn promoted_copy(dir: &Path, primary: &Site) -> Site {
-    primary.brokers.ok("backup create");
+/// Promotes a standby to the last backup. The primary refuses writes as soon as it finds the fence.
+fn promoted_copy(dir: &Path) -> Site {
     let standby = Site::start(dir, "west");
     standby.brokers.ok("standby start");
     standby.brokers.ok("standby promote --fence");
@@ -72,13 +71,17 @@ fn producer_ids_lock_tokens_and_leader_epochs_do_not_repeat() {
     configure(&old.grpc, "t", GROUP, &[]);
     old.brokers.ok("produce t kept kept");
     let earlier_id = old.producer_id();
-    let new = promoted_copy(dir.path(), &old);
+    old.brokers.ok("backup create");
     old.brokers.ok("produce t lost");
+    let later_id = old.producer_id();
+    let stale = pull(&old.grpc, "t", GROUP, 3);
+    let epoch = fetch_all(&old.grpc, "t", 0, ReadCommitted).leader_epoch;
+    let new = promoted_copy(dir.path());
     new.brokers.ok("produce t new new");
 
-    assert!(new.producer_id() > earlier_id.max(old.producer_id()));
+    assert!(new.producer_id() > earlier_id.max(later_id));
 
-    let [stale, current] = [&old, &new].map(|site| pull(&site.grpc, "t", GROUP, 3));
+    let current = pull(&new.grpc, "t", GROUP, 3);
     assert!(current[0].fence_epoch > stale[0].fence_epoch);
     let lock_tokens = stale.iter().map(|delivery| delivery.lock_token.clone()).collect();
     let acks = vec![v1::Ack { lock_tokens, action: v1::AckAction::Accept.into(), ..Default::default() }];
@@ -86,7 +89,6 @@ fn producer_ids_lock_tokens_and_leader_epochs_do_not_repeat() {
     assert!(!answer.is_ok_and(|answer| answer.failures.is_empty()));
     assert_eq!(peek(&new.grpc, "t", GROUP).len(), 4);
 
-    let epoch = fetch_all(&old.grpc, "t", 0, ReadCommitted).leader_epoch;
     assert_eq!(new.end_of_epoch(epoch), 2);
     assert_eq!(new.fetch(2, epoch).records.len(), 2);
     let beyond = new.fetch(3, epoch);
@@ -105,10 +107,11 @@ fn classic_rocketmq_clients_neither_commit_nor_skip_the_messages_of_others() {
         sender.ok(sender.send("kept half", HALF)).await;
         sender.ok(sender.commit(1)).await;
     });
-    let new = promoted_copy(dir.path(), &old);
+    old.brokers.ok("backup create");
+    let lost = commit_half(&runtime.block_on(sender.ok(sender.send("lost half", HALF))));
+    let new = promoted_copy(dir.path());
 
     runtime.block_on(async {
-        let lost = commit_half(&sender.ok(sender.send("lost half", HALF)).await);
         let mut client = connect(new.classic, "new", "t").await;
         let own = commit_half(&client.ok(client.send("new half", HALF)).await);
         assert_eq!(field(&lost, "tranStateTableOffset"), field(&own, "tranStateTableOffset"));
