@@ -54,6 +54,6 @@ fn no_credit_waits_at_an_empty_partition_while_there_are_others() {
     consumer.free_reserved(empty, 1);
 
     let poll = consumer.pull_records(empty, |count| count).unwrap();
-    assert_eq!((poll.records_max, poll.wait_ms), (0, 3_000));
+    assert_eq!((poll.records_max, poll.wait_ms), (0, 30_000));
     assert_eq!(consumer.pull_records(other, |count| count).unwrap().records_max, 5);
 }
