@@ -143,6 +143,12 @@ impl Lookahead {
         self.bands.values().any(|band| !band.woken.is_empty())
     }
 
+    /// Whether a band has nothing to deliver until its woken records have joined it. It holds up the lower bands too.
+    pub(super) fn waits_for_woken(&self) -> bool {
+        let has_available = self.available_count() > 0;
+        self.bands.values().any(|band| !band.woken.is_empty() && (band.window.is_empty() || !has_available))
+    }
+
     fn forget_key(&mut self, key: u64, offsets: Range<Offset>) {
         if key != 0
             && let Some(keys) = &mut self.keys

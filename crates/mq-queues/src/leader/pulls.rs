@@ -269,7 +269,7 @@ impl Queue {
         let is_window_full =
             self.is_read_far_enough && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2;
         (is_unread && (!is_window_full || self.may_pass_stuck_keys(context)))
-            || (self.lookahead.has_woken() && self.lookahead.available_count() == 0)
+            || self.lookahead.waits_for_woken()
             || (self.lookahead.has_surplus_due() && self.scan_pause.is_none())
             || self.taken.returning_count > 0
             || self.awaits_counting(pull.arrival_end, context)

@@ -1,7 +1,7 @@
 //! Records that are stuck behind their key, or become due in crowds, hold up no others.
 
-use super::{DELIVER_AT_HEADER, PLAIN, QUORUM, Queue};
-use mq_model::queues::{Ack, Acknowledge, Cause, Offsets, Operation, Token, Verdict};
+use super::{DELIVER_AT_HEADER, PLAIN, PRIORITY_HEADER, QUORUM, Queue};
+use mq_model::queues::{Ack, Acknowledge, Cause, Offsets, Operation, Pull, Token, Verdict};
 use mq_types::batch::NewRecord;
 
 const KEY_ORDER: (&str, &str) = ("key.order", "true");
@@ -20,7 +20,7 @@ impl Queue {
     fn drain(&mut self) -> Vec<u64> {
         let mut accepted = Vec::new();
         loop {
-            let id = self.ask(Operation::Pull(mq_model::queues::Pull {
+            let id = self.ask(Operation::Pull(Pull {
                 records_max: 1_000,
                 bytes_max: u64::MAX,
                 ..Default::default()
@@ -139,4 +139,29 @@ fn due_and_new_records_share_a_worker_that_cannot_keep_up() {
     let new_count = delivered.iter().filter(|offset| **offset > COUNT).count();
     assert!((40..=60).contains(&new_count), "{new_count} of {} records are new", delivered.len());
     assert_eq!(delivered.len() + queue.drain().len(), 2 * COUNT as usize);
+}
+
+#[test]
+fn no_pull_finds_the_queue_empty_while_a_record_of_higher_priority_becomes_due() {
+    let mut queue = Queue::with(&[("priority.max", "1")]);
+    let due_ms = (queue.broker.now.wall_ms + 1_000).to_string();
+    let headers = [(DELIVER_AT_HEADER, Some(due_ms.as_bytes())), (PRIORITY_HEADER, Some(&b"1"[..]))];
+    queue.send(&[NewRecord { headers: &headers, ..PLAIN }]);
+    queue.send(&[PLAIN; 10]);
+    assert_eq!(offsets(&queue.pull(1)), [1]);
+
+    queue.broker.now.wall_ms += 1_000;
+    queue.broker.now.monotonic_ms += 1_000;
+    let pull = Pull { records_max: 1, bytes_max: u64::MAX, ..Pull::default() };
+    let mut ids = Vec::new();
+    for _ in 0..5 {
+        ids.push(queue.ask(Operation::Pull(pull.clone())));
+        queue.broker.turn();
+        queue.broker.sync();
+    }
+
+    queue.broker.pass(100);
+    for id in ids {
+        assert_eq!(queue.pulled(id).expect("it is answered").deliveries.len(), 1);
+    }
 }
