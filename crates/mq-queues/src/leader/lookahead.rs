@@ -143,10 +143,13 @@ impl Lookahead {
         self.bands.values().any(|band| !band.woken.is_empty())
     }
 
-    /// Whether a band has nothing to deliver until its woken records have joined it. It holds up the lower bands too.
     pub(super) fn waits_for_woken(&self) -> bool {
-        let has_available = self.available_count() > 0;
-        self.bands.values().any(|band| !band.woken.is_empty() && (band.window.is_empty() || !has_available))
+        self.bands.values().any(|band| self.is_waking(band))
+    }
+
+    /// Whether a band has nothing to deliver until its woken records have joined it. It holds up the lower bands too.
+    fn is_waking(&self, band: &Band) -> bool {
+        !band.woken.is_empty() && (band.window.is_empty() || self.available_count() == 0)
     }
 
     fn forget_key(&mut self, key: u64, offsets: Range<Offset>) {
@@ -336,7 +339,7 @@ impl Lookahead {
                     return Some(Head { priority_level: *priority_level, offset, known });
                 }
                 _ if band.first_unread() < first.map_or(end, |(offset, _)| offset) => return None,
-                None if !band.woken.is_empty() && end > Offset(0) => return None,
+                _ if self.is_waking(band) && end > Offset(0) => return None,
                 _ => {}
             }
         }

@@ -13,7 +13,7 @@ use mq_model::queues::Reply;
 use mq_types::{Index, Offset};
 use std::ops::Range;
 
-/// One step covers so many times as many runs of the backlog as a queue looks records ahead.
+/// The runs of the backlog that a step covers, as a multiple of the look-ahead.
 const STEP_FACTOR: usize = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -39,7 +39,7 @@ const POISON_ONE_IN: u64 = 37;
 /// Those workers keep one in so many suspects for longer than an isolation may last.
 const SLOW_SUSPECTS_ONE_IN: u64 = 3;
 const SLOW_SUSPECT_US: u64 = 3_000_000;
-/// One in so many consumers is a member of a dispatcher.
+/// A consumer is a member of a dispatcher if its number is a multiple of this.
 const MEMBERS_ONE_IN: u64 = 4;
 /// The longest job of a worker with a session, in microseconds.
 const LONG_JOB_US_MAX: u64 = 15_000_000;
