@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most records of one key that return from the surplus at a time.
 const REFILL_RECORDS_MAX_COUNT: usize = 256;
+/// A key is refilled when it has this many records left. They are counted after each of its jobs, so the number is small.
+const REFILL_AT_COUNT: usize = 4;
 
 /// The order among the records whose keys the leader knows. Key 0 stands for none, and has no order.
 #[derive(Default)]
@@ -98,7 +100,8 @@ impl KeyOrder {
         {
             self.advancing.pop_first();
             let Some(first) = self.surplus.first_of(key) else { continue };
-            let is_short = self.from(key, Offset(0)).nth(share / 2).is_none_or(|offset| first < offset);
+            let spare = self.from(key, Offset(0)).nth(REFILL_AT_COUNT.min(share / 2));
+            let is_short = spare.is_none_or(|offset| first < offset);
             if is_short {
                 offsets.extend((0..share).map_while(|_| self.surplus.pop_first_of(key)));
                 refilled_keys.push(key);
