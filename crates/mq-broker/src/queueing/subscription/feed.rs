@@ -1,7 +1,8 @@
 //! The tasks of one partition of a consumer: one pulls, and one sends acks while there are any. A feed with a dispatcher has no
 //! task that pulls, and one that keeps its lease while it holds locks.
 
-use super::{ConsumerLocks, Shared, State};
+use super::held_locks::ConsumerLocks;
+use super::shared::{Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, LockOrigin, Locked, PULL_TIME_MAX, QueuePartition};
 use mq_model::config::QueueConfig;

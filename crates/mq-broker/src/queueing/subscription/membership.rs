@@ -1,7 +1,7 @@
 //! A consumer's task for one of its queues: follows the metadata, and takes the consumer's turns if it has a dispatcher.
 
 use super::dispatcher::{Dispatcher, Joiner};
-use super::{Shared, State};
+use super::shared::{Shared, State};
 use crate::api::Error;
 use crate::queueing::ResolvedQueue;
 use mq_model::queues::Role;

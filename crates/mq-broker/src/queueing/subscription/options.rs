@@ -1,6 +1,6 @@
 //! How a consumer takes part in its queues.
 
-use super::SharedCredit;
+use super::shared_credit::SharedCredit;
 use crate::queueing::{Credit, LockOrigin};
 use mq_model::queues::{Role, Token};
 use mq_queues::client::consumer::{Consumer, session_named};

@@ -1,6 +1,6 @@
 //! Credit that several consumers on one broker draw on, besides their own.
 
-use super::Shared;
+use super::shared::Shared;
 use mq_model::queues::ConsumerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
