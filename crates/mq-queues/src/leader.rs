@@ -22,6 +22,7 @@ mod limits;
 mod lookahead;
 mod losses;
 mod obstacles;
+mod parked;
 mod pulls;
 mod queue;
 mod retries;

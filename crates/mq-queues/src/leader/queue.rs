@@ -5,10 +5,10 @@ use super::context::{Output, TurnContext};
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::filter::{Filter, UNUSED_MS_MIN};
-use super::halves::finish_rollbacks;
 use super::kept_locks::LockKeeper;
 use super::leases;
 use super::lookahead::{Known, Lookahead};
+use super::parked::{self, Parked};
 use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
@@ -24,7 +24,7 @@ use mq_model::invariants::Check;
 use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, LossCause, Status, Totals};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
@@ -32,24 +32,6 @@ const GRACE_MS: u64 = 500;
 /// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
 /// meanwhile.
 const DROP_GRACE_MS: u64 = 1_000;
-/// How many runs of parked records one turn wakes at most.
-const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
-
-/// A run of parked records. Runs are ordered by their due time.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct ParkedRun {
-    due_ms: i64,
-    start: Offset,
-    end: Offset,
-}
-
-/// The records of a key that come after a parked one, and the time at which that is due. A leader before 0.16 has parked them
-/// until the same time.
-struct Followers {
-    key: u64,
-    from: Offset,
-    due_ms: i64,
-}
 
 /// Why the last scan has failed or stopped, and when to scan again.
 pub(super) struct ScanPause {
@@ -72,12 +54,9 @@ pub(super) struct Queue {
     pub(super) keeper: LockKeeper,
     /// Taken records that a command changes without settling them, by the entry of the command.
     changing: VecDeque<(Index, Offset)>,
-    /// Some of these runs may have been settled since they were parked.
-    parked: BTreeSet<ParkedRun>,
+    pub(super) parked: Parked,
     /// The records that wait to be copied to their topic. The backlog may have millions of parked runs between them.
     pub(super) committed: RangeSet<Offset>,
-    /// The followers of parked records that have ended early, which need not wait any more.
-    newly_ended: Vec<Followers>,
     /// Entries that give records their priorities, each with the lowest of these offsets.
     pub(super) sorting: VecDeque<(Index, Offset)>,
     pub(super) consumers: Consumers,
@@ -151,9 +130,8 @@ impl Queue {
             taken: TakenRecords::default(),
             keeper: LockKeeper::default(),
             changing: VecDeque::new(),
-            parked: BTreeSet::new(),
+            parked: Parked::default(),
             committed: RangeSet::new(),
-            newly_ended: Vec::new(),
             sorting: VecDeque::new(),
             consumers: Consumers::default(),
             pulls: WaitingPulls::default(),
@@ -250,7 +228,7 @@ impl Queue {
             return self.committed.insert(offsets);
         }
         let Some(due_ms) = status.due_ms else { return };
-        self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
+        self.parked.add(due_ms, offsets.clone());
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
             Offset::each(offsets).for_each(|offset| keys.add(status.key, offset));
         }
@@ -273,7 +251,7 @@ impl Queue {
                 Offset::each(offsets.clone()).for_each(|offset| keys.remove(from.key, offset));
                 let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
                 if let Some(due_ms) = from.due_ms.filter(|_| has_ended) {
-                    self.newly_ended.push(Followers { key: from.key, from: offsets.end, due_ms });
+                    self.parked.note_early_end(from.key, offsets.end, due_ms);
                 }
             }
             match to {
@@ -301,12 +279,7 @@ impl Queue {
             }
         }
         while self.sorting.pop_front_if(|(entry, _)| *entry <= index).is_some() {}
-        if self.parked.len() > 2 * backlog.runs_count() + WAKES_PER_TURN_MAX_COUNT {
-            let due = backlog.within(ALL).filter_map(|(Range { start, end }, status)| {
-                Some(ParkedRun { due_ms: status.due_ms?, start, end })
-            });
-            self.parked = due.collect();
-        }
+        self.parked.prune(backlog);
     }
 
     /// Forgets records that were settled. Those that are still locked were deleted from the log.
@@ -445,7 +418,7 @@ impl Queue {
         let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
         Alarm {
             monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
-            wall_ms: expiries.chain(self.parked.first().map(|first| first.due_ms)).min().unwrap_or(i64::MAX),
+            wall_ms: expiries.chain(self.parked.next_due_ms()).min().unwrap_or(i64::MAX),
         }
     }
 
@@ -463,8 +436,8 @@ impl Queue {
         leases::expire(self, context);
         self.expire_locks(context);
         self.keeper.prune_orphans(&self.taken);
-        self.wake_due(context);
-        self.wake_followers(context);
+        parked::wake_due(self, context);
+        parked::wake_followers(self, context);
         if self.consumers.subscribers_count > 0 {
             self.used_at_ms = now_ms;
             if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
@@ -488,48 +461,9 @@ impl Queue {
         self.assert_counts(Check::ALWAYS);
     }
 
-    /// Makes the parked records ready that are due, or commits them if they are scheduled ones.
-    fn wake_due(&mut self, context: &mut TurnContext<'_>) {
-        let wall_ms = context.now.wall_ms;
-        for _ in 0..WAKES_PER_TURN_MAX_COUNT {
-            let Some(&run) = self.parked.first().filter(|first| first.due_ms <= wall_ms) else { return };
-            self.parked.pop_first();
-            if !self.commits_when_due {
-                context.commands.add(self.id, Change::Wake(wall_ms), run.start..run.end);
-                if let Some(due_ms) = finish_rollbacks(self, run.start..run.end, context) {
-                    self.parked.insert(ParkedRun { due_ms, ..run });
-                }
-                continue;
-            }
-
-            // Each record is taken, so that a rollback waits for the outcome.
-            if run.start + 1 < run.end && !mq_types::planted!("scheduled_run_loses_its_rest") {
-                self.parked.insert(ParkedRun { start: run.start + 1, ..run });
-            }
-            let is_waiting = context.backlog(self.id).status(run.start).is_some_and(|it| !it.is_committed);
-            if is_waiting && self.taken.get(run.start).is_none() {
-                self.change(run.start, Change::Commit(()), context);
-            }
-        }
-    }
-
     pub(super) fn assert_counts(&self, check: Check) {
         self.taken.assert_counts(check);
         self.consumers.assert_counts(&self.taken, check);
-    }
-
-    /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.
-    fn wake_followers(&mut self, context: &mut TurnContext<'_>) {
-        let backlog = context.backlog(self.id);
-        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_ended) {
-            let is_follower = |offset: &Offset| {
-                backlog.status(*offset).is_some_and(|it| it.due_ms == Some(due_ms) && !it.was_delivered)
-            };
-            let later = self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from));
-            for offset in later.take_while(is_follower) {
-                context.commands.add(self.id, Change::Wake(due_ms), offset.alone());
-            }
-        }
     }
 
     pub(super) fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
