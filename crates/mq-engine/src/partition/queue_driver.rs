@@ -24,6 +24,10 @@ use std::ops::Range;
 const FIRST_CONTEXT: u64 = 1 << 62;
 /// How soon a producer should try again while a new leader does not know the room of a queue, in ms.
 const UNKNOWN_ROOM_RETRY_MS: u32 = 100;
+/// The control entries since the last snapshot may be this many times as large as the state.
+const REPLAY_FACTOR: usize = 2;
+/// The state has stopped shrinking once it is this many times smaller than its peak.
+const SHRINKAGE_FACTOR: usize = 16;
 
 /// A request that waits for the read index with this number, or for a later one.
 struct Unconfirmed {
@@ -38,6 +42,8 @@ pub(crate) struct Queues {
     state: QueueState,
     /// How many bytes of control entries have changed the state since the last snapshot.
     unsaved_bytes: usize,
+    /// The largest size of the state since then.
+    unsaved_peak_bytes: usize,
     /// The last entry that this snapshot covers.
     saved_index: Index,
     leader: Option<Box<Leader>>,
@@ -86,6 +92,7 @@ impl Queues {
     /// Begins again with the state of a snapshot.
     pub(crate) fn restore(&mut self, state: QueueState) {
         (self.saved_index, self.state, self.unsaved_bytes) = (state.index(), state, 0);
+        self.unsaved_peak_bytes = self.size_bytes();
     }
 
     pub(crate) fn state(&self) -> &QueueState {
@@ -109,6 +116,7 @@ impl Queues {
     /// The state for a snapshot on this replica.
     pub(crate) fn save(&mut self) -> Vec<u8> {
         (self.saved_index, self.unsaved_bytes) = (self.state.index(), 0);
+        self.unsaved_peak_bytes = self.size_bytes();
         self.encode()
     }
 
@@ -122,12 +130,17 @@ impl Queues {
         self.state.reach(index, term);
     }
 
-    /// How many bytes of control entries recovery would need, and about how many a snapshot has.
-    pub(crate) fn unsaved_and_size_bytes(&self) -> (usize, usize) {
-        (
-            self.unsaved_bytes,
-            self.state.size_bytes() as usize + self.state.recalled_runs_count() * size_of::<Range<Offset>>(),
-        )
+    /// How many bytes of control entries recovery would need, and how many are not worth a snapshot.
+    ///
+    /// A snapshot stalls its shard, so entries that have only built the state up do not cause one: they take no longer to recover
+    /// than the snapshot would. A state that is shrinking, as in a redrive, is saved when little of it is left.
+    pub(crate) fn unsaved_and_tolerated_bytes(&self) -> (usize, usize) {
+        let size_bytes = self.unsaved_peak_bytes.min(SHRINKAGE_FACTOR * self.size_bytes());
+        (self.unsaved_bytes, REPLAY_FACTOR * size_bytes.max(self.size_bytes()))
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.state.size_bytes() as usize + self.state.recalled_runs_count() * size_of::<Range<Offset>>()
     }
 
     /// Applies a committed entry.
@@ -146,6 +159,7 @@ impl Queues {
             || transitions.values().any(|changed| !changed.is_empty())
         {
             self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
+            self.unsaved_peak_bytes = self.unsaved_peak_bytes.max(self.size_bytes());
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {
             leader.applied(&self.state, meta.index, commands, &transitions);

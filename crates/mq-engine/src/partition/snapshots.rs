@@ -16,9 +16,9 @@ use mq_queues::QueueState;
 use mq_types::persist::{RecoveredReplica, Snapshot};
 use mq_types::{Body, EntryKind, EntryMeta, Index, Message, Offset, Term};
 
-/// How many bytes of the queues' orders take as long to recover as one entry, and of their state to store.
+/// How many bytes of the queues' orders take as long to recover as one entry, and of the object list to store.
 const ORDER_BYTES_PER_ENTRY: usize = 64;
-const STATE_BYTES_PER_ENTRY: usize = 1_024;
+const LIST_BYTES_PER_ENTRY: usize = 1_024;
 
 impl Partition {
     /// Applies a committed entry to the producer table and the queues. Returns its content if it is a control entry.
@@ -79,12 +79,12 @@ impl Partition {
 
     /// How many entries a snapshot would spare recovery; `None`: too few.
     pub(crate) fn snapshot_backlog(&self) -> Option<usize> {
-        let (unsaved_bytes, size_bytes) = self.queues.unsaved_and_size_bytes();
+        let (unsaved_bytes, tolerated_bytes) = self.queues.unsaved_and_tolerated_bytes();
         let (spared_by_keys, cost_of_keys) = self.keys.spared_and_cost_counts();
-        let size_bytes = size_bytes + size_of_val(self.archive.list.finals.as_slice());
+        let list_bytes = size_of_val(self.archive.list.finals.as_slice());
         self.producers.snapshot_backlog(
             unsaved_bytes / ORDER_BYTES_PER_ENTRY + spared_by_keys,
-            size_bytes / STATE_BYTES_PER_ENTRY + cost_of_keys,
+            tolerated_bytes / ORDER_BYTES_PER_ENTRY + list_bytes / LIST_BYTES_PER_ENTRY + cost_of_keys,
         )
     }
 
