@@ -339,6 +339,8 @@ impl Engine {
 
     fn begin_stop(&mut self, turn: &mut Turn) {
         self.touched.extend(&self.schedule.ticked); // they store their commit indexes
+        let with_pulls = self.replicas.all_whole().filter(|replica| !replica.is_quiet());
+        self.touched.extend(with_pulls.map(Replica::quorum));
         self.admit(Admission { stopping: true, ..self.admission }, turn);
     }
 

@@ -42,6 +42,11 @@ pub(crate) trait StateMachine {
     /// Whether no request waits for a reply.
     fn is_quiet(&self) -> bool;
 
+    /// Whether a request waits that needs ticks. The pull of an idle consumer needs only an alarm.
+    fn is_busy(&self) -> bool {
+        !self.is_quiet()
+    }
+
     /// Takes a client's request. The reply comes at once if the request is refused or needs no log entry.
     fn request(&mut self, id: RequestId, request: api::Request, status: &ReplicaStatus, turn: &mut Turn);
 

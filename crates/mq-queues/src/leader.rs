@@ -99,11 +99,15 @@ impl Leader {
         Leader { term, ..Leader::default() }
     }
 
-    /// Whether no request waits for a reply, and no lock for an entry.
-    pub fn is_quiet(&self) -> bool {
-        let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
+    /// Whether a request other than a pull waits for its reply, or a lock for an entry.
+    pub fn is_busy(&self) -> bool {
         let has_requests = !self.postponed.is_empty() || !self.sweeps.is_empty() || !self.answers.is_empty();
-        !has_requests && !has_pulls && self.deferred.is_empty()
+        has_requests || !self.deferred.is_empty()
+    }
+
+    /// Whether pulls wait for records. [`Leader::alarm`] covers their deadlines.
+    pub fn has_pulls(&self) -> bool {
+        self.queues.values().any(|queue| !queue.pulls.is_empty())
     }
 
     /// The commands that wait for another write. The replica must propose them as the entry with this index.

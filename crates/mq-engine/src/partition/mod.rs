@@ -304,12 +304,16 @@ impl StateMachine for Partition {
     }
 
     fn is_quiet(&self) -> bool {
-        self.pending_requests.is_empty()
-            && self.reads.is_empty()
-            && self.ready_replies.is_empty()
-            && self.queues.is_quiet()
-            && !self.keys.has_lookups()
-            && !self.has_proposals()
+        !self.is_busy() && !self.queues.has_pulls()
+    }
+
+    fn is_busy(&self) -> bool {
+        !self.pending_requests.is_empty()
+            || !self.reads.is_empty()
+            || !self.ready_replies.is_empty()
+            || self.queues.is_busy()
+            || self.keys.has_lookups()
+            || self.has_proposals()
     }
 
     fn request(&mut self, id: RequestId, request: api::Request, status: &ReplicaStatus, turn: &mut Turn) {

@@ -167,10 +167,15 @@ impl Queues {
         }
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.unconfirmed.is_empty()
-            && self.requests.is_empty()
-            && self.leader.as_deref().is_none_or(Leader::is_quiet)
+    /// Whether a request other than a waiting pull has no reply.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.unconfirmed.is_empty()
+            || !self.requests.is_empty()
+            || self.leader.as_deref().is_some_and(Leader::is_busy)
+    }
+
+    pub(crate) fn has_pulls(&self) -> bool {
+        self.leader.as_deref().is_some_and(Leader::has_pulls)
     }
 
     pub(crate) fn recount(&self) {

@@ -57,6 +57,7 @@ impl Replica {
         let is_at_rest = self.is_working()
             && !self.is_awake()
             && !self.has_work_in_sleep()
+            && self.is_quiet()
             && self.healing.is_idle()
             && matches!(self.refill, Refill::NotNeeded)
             && self.core.membership_write.is_none();

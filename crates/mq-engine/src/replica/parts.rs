@@ -103,7 +103,7 @@ impl Replica {
 
     /// Whether the replica needs ticks although Raft does not.
     pub(super) fn has_work_in_sleep(&self) -> bool {
-        !self.is_quiet()
+        self.is_busy()
             || self.needs_publish
             || self.healing.has_damage()
             || self.is_compaction_awaited()

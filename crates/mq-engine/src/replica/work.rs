@@ -26,7 +26,7 @@ impl Replica {
         let is_idle = |member: &Member| !member.has_work() && member.priority() == Priority::Normal;
         self.core.member.as_ref().is_some_and(is_idle)
             && !self.needs_publish
-            && self.is_quiet()
+            && !self.is_busy()
             && !self.lacks_state()
     }
 

@@ -9,6 +9,7 @@ use mq_model::queues::{
 use mq_queues::client::consumer::{Consumer, FeedId};
 use mq_queues::client::credit::Credit;
 use mq_queues::client::dispatcher::{Dispatcher, available_count};
+use mq_queues::client::holder::Holder;
 
 /// A broker's dispatcher, whose members have a prefetch of one.
 struct Workers {
@@ -143,17 +144,29 @@ fn a_limit_spares_records_only_while_a_member_has_room() {
     assert_eq!(queue.counts(), [0, 2, 0, 1]);
 }
 
+fn idle_pull(holder: &mut Holder) -> Operation {
+    let presence = Some(holder.presence(Role::Subscriber));
+    Operation::Pull(Pull { presence, records_max: 1, wait_ms: IDLE_WAIT_MS_MAX, ..Pull::default() })
+}
+
+#[test]
+fn an_idle_pull_needs_no_ticks_and_ends_when_its_broker_stops() {
+    let mut queue = Queue::with(&[]);
+    let mut holder = queue.join(1, Role::Subscriber).unwrap();
+    let pull = queue.ask(idle_pull(&mut holder));
+    queue.broker.pass(3_500);
+    assert_eq!(queue.broker.shards[0].engine.sleeping_count(), 1);
+
+    queue.broker.shards[0].inputs.push(mq_engine::Input::Stop);
+    queue.broker.settle();
+    assert!(matches!(queue.reply(pull), Some(Err(Error::NoLeader { .. }))));
+}
+
 #[test]
 fn an_idle_pull_keeps_the_lease_and_leaves_a_usual_one() {
     let mut queue = Queue::with(&[]);
     let mut holder = queue.join(1, Role::Subscriber).unwrap();
-    let presence = Some(holder.presence(Role::Subscriber));
-    let pull = queue.ask(Operation::Pull(Pull {
-        presence,
-        records_max: 1,
-        wait_ms: IDLE_WAIT_MS_MAX,
-        ..Pull::default()
-    }));
+    let pull = queue.ask(idle_pull(&mut holder));
     queue.broker.pass(LEASE_MS + 5_000);
     assert_eq!(queue.summary().subscribers_count, 1);
 
@@ -168,13 +181,7 @@ fn an_idle_pull_keeps_the_lease_and_leaves_a_usual_one() {
 fn an_idle_pull_is_answered_on_time_and_its_queue_is_not_abandoned_at_once() {
     let mut queue = Queue::with(&[("auto.delete", "true")]);
     let mut holder = queue.join(1, Role::Subscriber).unwrap();
-    let presence = Some(holder.presence(Role::Subscriber));
-    let pull = queue.ask(Operation::Pull(Pull {
-        presence,
-        records_max: 1,
-        wait_ms: IDLE_WAIT_MS_MAX,
-        ..Pull::default()
-    }));
+    let pull = queue.ask(idle_pull(&mut holder));
     queue.broker.pass(u64::from(IDLE_WAIT_MS_MAX) - 200);
     assert_eq!(queue.got(&mut holder, pull), None);
     queue.broker.pass(400);
