@@ -11,6 +11,8 @@ use std::ops::Range;
 
 /// How many runs of parked records one turn wakes at most.
 const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
+/// The least time between two turns that wake records, in ms. Each costs an entry, a scan and a round of small deliveries.
+const WAKE_INTERVAL_MS: u64 = 25;
 
 /// A run of parked records. Runs are ordered by their due time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +36,8 @@ pub(super) struct Parked {
     runs: BTreeSet<ParkedRun>,
     /// The followers of parked records that have ended early, which need not wait any more.
     newly_ended: Vec<Followers>,
+    /// Nothing is woken before this time.
+    next_wake_ms: u64,
 }
 
 impl Parked {
@@ -68,8 +72,16 @@ impl Parked {
 /// Makes the parked records ready that are due, or commits them if they are scheduled ones.
 pub(super) fn wake_due(queue: &mut Queue, context: &mut TurnContext<'_>) {
     let wall_ms = context.now.wall_ms;
-    for _ in 0..WAKES_PER_TURN_MAX_COUNT {
-        let Some(&run) = queue.parked.runs.first().filter(|first| first.due_ms <= wall_ms) else { return };
+    if context.now_ms() < queue.parked.next_wake_ms {
+        return;
+    }
+    for woken_count in 0..WAKES_PER_TURN_MAX_COUNT {
+        let Some(&run) = queue.parked.runs.first().filter(|first| first.due_ms <= wall_ms) else {
+            if woken_count > 0 {
+                queue.parked.next_wake_ms = context.now_ms() + WAKE_INTERVAL_MS;
+            }
+            return;
+        };
         queue.parked.runs.pop_first();
         if !queue.commits_when_due {
             context.commands.add(queue.id, Change::Wake(wall_ms), run.start..run.end);
