@@ -339,9 +339,19 @@ impl Engine {
 
     fn begin_stop(&mut self, turn: &mut Turn) {
         self.touched.extend(&self.schedule.ticked); // they store their commit indexes
-        let with_pulls = self.replicas.all_whole().filter(|replica| !replica.is_quiet());
-        self.touched.extend(with_pulls.map(Replica::quorum));
         self.admit(Admission { stopping: true, ..self.admission }, turn);
+
+        // The pulls of idle consumers get no tick that would end them.
+        let waiting = self.replicas.all_whole().filter(|replica| !replica.is_quiet());
+        for quorum in Vec::from_iter(waiting.map(Replica::quorum)) {
+            self.resume_queues(quorum);
+        }
+    }
+
+    fn resume_queues(&mut self, quorum: QuorumId) {
+        if let Some(partition) = self.touch(quorum).and_then(|it| it.machine_mut().partition_mut()) {
+            partition.queues.resume();
+        }
     }
 
     fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {
@@ -407,10 +417,8 @@ impl Engine {
 
         // A queue that was held back may get no other input that would make it deliver again.
         for quorum in self.state_counts.quorums_with(StateKind::Backlogs, 1) {
-            if self.replicas.leads(quorum)
-                && let Some(partition) = self.touch(quorum).and_then(|it| it.machine_mut().partition_mut())
-            {
-                partition.queues.resume();
+            if self.replicas.leads(quorum) {
+                self.resume_queues(quorum);
             }
         }
     }
