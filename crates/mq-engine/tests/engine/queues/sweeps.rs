@@ -26,6 +26,24 @@ impl Queue {
 }
 
 #[test]
+fn neither_many_deaths_nor_their_redrive_take_a_large_snapshot() {
+    let mut queue = Queue::with(&[]);
+    let has_snapshot = |queue: &Queue| queue.broker.stored(QUORUM).snapshot.is_some();
+    for _ in 0..4 {
+        queue.send(&[PLAIN; 1_000]);
+        queue.reject_each();
+        queue.broker.pass(2_500);
+    }
+    assert!(!has_snapshot(&queue));
+
+    for (offsets, is_saved) in [(0..3_500, false), (3_500..4_000, true)] {
+        queue.call(Operation::Redrive(Offsets { offsets: offsets.collect() })).unwrap();
+        queue.broker.pass(2_500);
+        assert_eq!(has_snapshot(&queue), is_saved);
+    }
+}
+
+#[test]
 fn dead_letters_are_redriven_and_purged_in_steps() {
     let mut queue = Queue::with_short_lookahead(&[]);
     queue.send(&[PLAIN; COUNT]);
