@@ -76,7 +76,7 @@ const BOXED: [&str; 26] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 21] = [
+const ORDERED: [&str; 23] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
@@ -94,6 +94,8 @@ const ORDERED: [&str; 21] = [
     "queues.Failures",
     "queues.KeptLock",
     "queues.KeptLocks",
+    "queues.KeyRest",
+    "queues.KeyRests",
     "queues.QueueCommand.change",
     "queues.Session",
     "queues.Token",

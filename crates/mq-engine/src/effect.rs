@@ -90,6 +90,8 @@ pub enum Effect {
     /// Read records for a queue, then report [`crate::Input::Scanned`], even if the read fails. A queue asks for one
     /// scan at a time.
     Scan(mq_queues::Scan),
+    /// Get permits for a queue with a rate limit. The shell may give up, since the queue asks again.
+    Borrow(mq_queues::Borrowing),
     /// Copy batches into the store, then report [`crate::Input::Uploaded`]. The next order may follow at once, so a
     /// failure is reported after a pause.
     Upload(Box<mq_model::archive::Upload>),

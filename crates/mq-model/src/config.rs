@@ -5,11 +5,13 @@ mod group;
 mod iso_duration;
 mod kept;
 mod queue;
+mod rate;
 mod topic;
 pub mod topic_defaults;
 
 pub use definition::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use group::{GroupConfig, MemberTiming};
 pub use kept::MIN_INSYNC_REPLICAS;
-pub use queue::QueueConfig;
+pub use queue::{KeyLimits, QueueConfig, Throttle};
+pub use rate::Rate;
 pub use topic::{BrokerDefaults, CompactionConfig, Tiering, TopicConfig};

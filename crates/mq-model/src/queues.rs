@@ -10,11 +10,12 @@ pub use crate::store::queues::queue_command::Change;
 pub use crate::store::queues::reply::Reply;
 pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
-    Ack, Acknowledge, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard, DiscardCause,
-    DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, LossCause, LostLock,
-    Member, OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback,
-    Pull, Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status,
-    Summary, Token, Tokens, Totals, TtlChange, TtlPeriod, Verdict,
+    Ack, Acknowledge, Borrow, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard,
+    DiscardCause, DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, KeyRest,
+    KeyRests, Loan, LoanId, LossCause, LostLock, Member, OffsetRange, Offsets, Peek, Peeked, Prefetch,
+    PrefetchChange, Presence, ProvisionalRollback, Pull, Pulled, QueueCommand, QueueCommands, Recall,
+    Request, Resolve, Role, Selection, Session, Status, Summary, Token, Tokens, Totals, TtlChange, TtlPeriod,
+    Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};

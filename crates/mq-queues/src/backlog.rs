@@ -4,6 +4,7 @@
 //! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
 
 use crate::discards::DiscardLog;
+use crate::key_rests::RestingKeys;
 use crate::ttl::TtlHistory;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_model::queues::{Change, KeptLock, Status};
@@ -51,6 +52,7 @@ pub(crate) struct QueueBacklog {
     pub(crate) discards: DiscardLog,
     /// The locks that a new leader restores. Their records are ready.
     pub(crate) kept_locks: BTreeMap<Offset, KeptLock>,
+    pub(crate) resting_keys: RestingKeys,
     /// How many offsets the runs have, up to `END`.
     count: u64,
     parked_count: u64,
@@ -115,6 +117,7 @@ impl QueueBacklog {
             + self.key_bytes
             + self.death_bytes
             + self.discards.size_bytes()
+            + self.resting_keys.size_bytes()
             + self.kept_locks.len() as u64 * KEPT_LOCK_BYTES
     }
 
@@ -160,6 +163,7 @@ impl QueueBacklog {
             trimmed_count,
             ttls: self.ttls.clone(),
             discards: self.discards.clone(),
+            resting_keys: self.resting_keys.clone(),
             ..QueueBacklog::default()
         };
         for (run, status) in self.runs.iter() {
@@ -186,6 +190,7 @@ impl QueueBacklog {
         self.trimmed_count = added.trimmed_count;
         self.ttls = added.ttls;
         self.discards = added.discards;
+        self.resting_keys = added.resting_keys;
         self.kept_locks = added.kept_locks;
     }
 

@@ -11,18 +11,22 @@ mod credit;
 mod death_times;
 mod decisions;
 mod deferred_locks;
+mod fair_turns;
 mod filter;
 mod fullness;
 mod halves;
 mod inspection;
 mod kept_locks;
 mod key_order;
+mod key_rates;
 mod leases;
+mod lender;
 mod limits;
 mod lookahead;
 mod losses;
 mod obstacles;
 mod parked;
+mod permits;
 mod pulls;
 mod queue;
 mod retries;
@@ -107,7 +111,7 @@ impl Leader {
 
     /// Whether pulls wait for records. [`Leader::alarm`] covers their deadlines.
     pub fn has_pulls(&self) -> bool {
-        self.queues.values().any(|queue| !queue.pulls.is_empty())
+        self.queues.values().any(|queue| !queue.pulls.is_empty() || !queue.unlogged_replies.is_empty())
     }
 
     /// The commands that wait for another write. The replica must propose them as the entry with this index.
@@ -393,6 +397,13 @@ impl Leader {
             Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
+            Operation::Borrow(borrow) => {
+                Reply::Lent(queue.lender.lend(queue.config.throttle, borrow, context.steady_ms))
+            }
+            Operation::Lend(loan) => {
+                queue.permits.take_loan(loan, context);
+                Reply::Changed(0)
+            }
             Operation::Peek(peek) => Reply::Peeked(list_records(queue, &peek, context)),
         };
         context.reply(id, at_once);

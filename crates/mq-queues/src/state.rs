@@ -226,6 +226,7 @@ impl QueueState {
                     command.runs().for_each(|run| backlog.end_locks(run));
                     kept.locks.iter().for_each(|lock| backlog.keep_lock(*lock));
                 }
+                (Change::RestKeys(rests), Some(backlog)) => backlog.resting_keys.apply(rests),
                 (Change::CountDiscards(it), Some(backlog)) => backlog.discards.count(it.cause(), it.count),
                 (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
                 (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
@@ -259,6 +260,7 @@ impl QueueState {
         if let Some(before) = self.backlogs.remove(&queue) {
             backlog.delivery_bound = before.delivery_bound;
             backlog.ttls = before.ttls;
+            backlog.resting_keys = before.resting_keys;
             backlog.discards = before.discards;
             backlog.discards.forget(&ALL);
         }
@@ -330,6 +332,7 @@ impl QueueState {
             ttls,
             discards,
             kept_locks,
+            key_rests,
         } in backlogs
         {
             let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
@@ -338,6 +341,7 @@ impl QueueState {
             backlog.had_subscriber = had_subscriber;
             backlog.ttls = TtlHistory::decode(ttls)?;
             backlog.discards = DiscardLog::decode(discards)?;
+            backlog.resting_keys.extend(&key_rests);
             for run in runs {
                 let offsets = offsets_of(&run).filter(|offsets| offsets.start >= end)?;
                 end = offsets.end;
@@ -441,6 +445,7 @@ fn encode_backlog(queue: u64, backlog: &QueueBacklog) -> Vec<u8> {
         ttls: backlog.ttls.encode(),
         discards: backlog.discards.encode(usize::MAX),
         kept_locks: backlog.kept_locks.values().copied().collect(),
+        key_rests: backlog.resting_keys.iter().collect(),
         ..BacklogWire::default()
     };
     bytes.extend(rest.encode_to_vec());

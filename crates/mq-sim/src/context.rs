@@ -36,6 +36,8 @@ pub(crate) struct SimContext {
     pub(crate) newest_image: Arc<Image>,
     /// For each partition whose cleanup waits for the offsets of groups, the offset below which its records are settled.
     pub(crate) waiting_cleanups: BTreeMap<QuorumId, Offset>,
+    /// The requests for permits that wait for the client which carries them to the lender.
+    pub(crate) borrowings: Vec<mq_queues::Borrowing>,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.
     pub(crate) outgoing: Vec<Outgoing>,

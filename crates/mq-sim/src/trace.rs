@@ -51,6 +51,9 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::Scan(scan) => {
             [broker, scan.quorum.0, scan.queue, scan.locations.start.0, scan.locations.end.0, 13]
         }
+        Effect::Borrow(borrowing) => {
+            [broker, borrowing.request.id.quorum, borrowing.request.wanted_count, 0, 0, 34]
+        }
         Effect::Queues { quorum, summaries } => [broker, quorum.0, summaries.len() as u64, 0, 0, 14],
         Effect::AskGroups { quorum, settled_until } => [broker, quorum.0, settled_until.0, 0, 0, 32],
         Effect::Upload(order) => [broker, order.quorum.0, 0, 0, 0, 30],

@@ -178,6 +178,7 @@ impl Broker {
                 self.run_tasks(context)?;
             }
             Effect::Queues { .. } => {}
+            Effect::Borrow(borrowing) => context.borrowings.push(borrowing),
             Effect::AskGroups { quorum, settled_until } => context.await_groups(quorum, settled_until),
             Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
             Effect::Heal(order) => self.begin_healing(order, context),

@@ -55,6 +55,7 @@ impl World {
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
             waiting_cleanups: Default::default(),
+            borrowings: Vec::new(),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
         };

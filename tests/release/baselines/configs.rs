@@ -77,6 +77,7 @@ fn check(name: &str, definitions: &[&ConfigDef], accepts: fn(&BTreeMap<String, S
             ValueType::Ratio { .. } => vec!["0".to_owned(), "1".to_owned()],
             ValueType::Choice { choices } => choices.iter().map(|&choice| choice.to_owned()).collect(),
             ValueType::Condition => vec!["TAGS = 'air'".to_owned()],
+            ValueType::Rate => vec!["50/s".to_owned(), "1/31d".to_owned()],
             ValueType::Replicas => vec!["*".to_owned(), "0:1,0:2".to_owned()],
             ValueType::Topic => vec!["a-topic".to_owned()],
         };

@@ -122,6 +122,8 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         | Operation::Recall(_)
         | Operation::Resolve(_)
         | Operation::RollBackProvisionally(_)
+        | Operation::Borrow(_)
+        | Operation::Lend(_)
         | Operation::SetPrefetch(_) => return None,
     })
 }

@@ -187,7 +187,7 @@ impl Queues {
         queue_state_bytes(&self.state, self.leader.as_deref())
     }
 
-    /// Makes the leader run, because memory pressure may have held it back.
+    /// Makes the leader run, because memory pressure may have held it back, or because it must end.
     pub(crate) fn resume(&mut self) {
         self.needs_run |= self.leader.is_some();
     }
@@ -198,9 +198,10 @@ impl Queues {
 
     /// Takes a request for a replica that serves.
     pub(crate) fn request(&mut self, id: RequestId, request: Request) {
-        let needs_no_check =
-            matches!(request.operation, Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_)))
-                || mq_types::planted!("deposed_leader_delivers");
+        let needs_no_check = matches!(
+            request.operation,
+            Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_) | Operation::Lend(_))
+        ) || mq_types::planted!("deposed_leader_delivers");
         match needs_no_check {
             true => self.requests.push((id, request)),
             false => {
@@ -288,6 +289,7 @@ impl Queues {
             entry: builder.next_index(),
             last_lock: &mut self.last_lock,
             now: Now { monotonic_ms: turn.running.monotonic_ms, ..turn.now },
+            steady_ms: turn.now.monotonic_ms,
             believed_wall_ms: turn.believed_wall_ms,
             image: &turn.image,
             limits,
@@ -390,6 +392,7 @@ fn carry_out(quorum: QuorumId, outputs: Vec<Output>, turn: &mut Turn) {
         match output {
             Output::Reply(id, outcome) => turn.reply(id, outcome),
             Output::Scan(scan) => turn.push_last(Effect::Scan(scan)),
+            Output::Borrow(borrowing) => turn.push_last(Effect::Borrow(borrowing)),
             Output::Summaries(summaries) => turn.push_last(Effect::Queues { quorum, summaries }),
         }
     }

@@ -7,6 +7,7 @@ mod dead_paths;
 mod discards;
 mod dispatchers;
 mod filters;
+mod flow;
 mod gaps;
 mod headers;
 mod isolation;

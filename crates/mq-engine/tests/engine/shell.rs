@@ -115,6 +115,7 @@ pub(crate) struct Broker {
     pub(crate) events: Vec<Event>,
     /// The offset of each [`Effect::AskGroups`].
     pub(crate) waiting_cleanups: Vec<Offset>,
+    pub(crate) borrowings: Vec<mq_queues::Borrowing>,
     /// The messages that the engines have sent and no test has delivered.
     pub(crate) sent: Vec<(Recipient, PeerMessage)>,
     pub(crate) image: Arc<Image>,
@@ -201,6 +202,7 @@ impl Broker {
             views: BTreeMap::new(),
             events: Vec::new(),
             waiting_cleanups: Vec::new(),
+            borrowings: Vec::new(),
             sent: Vec::new(),
             image: Arc::new(Image::default()),
             leads_controller: true,
@@ -290,6 +292,7 @@ impl Broker {
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
                 Effect::Queues { .. } => {}
+                Effect::Borrow(borrowing) => self.borrowings.push(borrowing),
                 Effect::AskGroups { settled_until, .. } => self.waiting_cleanups.push(settled_until),
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {

@@ -45,7 +45,7 @@ pub(super) fn kafka_type(definition: &ConfigDef) -> i8 {
         ValueType::Ratio { .. } => DOUBLE,
         ValueType::Choice { choices } if choices.contains(&"true") => BOOLEAN,
         ValueType::Choice { choices } if choices.iter().any(|choice| choice.contains(',')) => LIST,
-        ValueType::Choice { .. } | ValueType::Topic | ValueType::Condition => STRING,
+        ValueType::Choice { .. } | ValueType::Topic | ValueType::Condition | ValueType::Rate => STRING,
         ValueType::Replicas => LIST,
     }
 }

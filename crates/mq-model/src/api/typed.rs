@@ -133,5 +133,6 @@ contents!(queues::Reply {
     Acknowledged(queues::Tokens),
     Described(Box<queues::Summary>),
     Peeked(queues::Peeked),
+    Lent(queues::Loan),
     Changed(u64),
 });

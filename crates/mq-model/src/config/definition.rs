@@ -1,5 +1,6 @@
 //! How a config of topics or queues is defined, checked and read.
 
+use super::rate::Rate;
 use mq_queue_filter::{Condition, InvalidCondition};
 use mq_types::name::{NameError, check_topic_name};
 use std::collections::BTreeMap;
@@ -45,6 +46,8 @@ pub enum ValueType {
     Replicas,
     /// A condition on headers in SQL92. The default is none.
     Condition,
+    /// A count for each period, such as `100/1m`. The default is none.
+    Rate,
 }
 
 impl ValueType {
@@ -71,6 +74,30 @@ pub enum ConfigError {
         "key.order and priority.max are mutually exclusive: a record of higher priority would overtake its key"
     )]
     KeyOrderWithPriorities,
+    /// Two configs of a queue's flow control exclude each other.
+    #[error("{key} and {other} are mutually exclusive: {why}")]
+    Conflict {
+        /// The name of one config.
+        key: &'static str,
+        /// The name of the other.
+        other: &'static str,
+        /// Why they cannot work together.
+        why: &'static str,
+    },
+    /// A burst is set, but no rate.
+    #[error("rate.burst has no effect without rate.max; set both")]
+    BurstWithoutRate,
+    /// The value is no rate.
+    #[error(
+        "{key}={value:?} is not a rate; write a count of at least 1 and a period from 1s to 31d, such as 50/1s, 100/5m or \
+         3/1h, or unset it for no limit"
+    )]
+    NotARate {
+        /// The name of the config.
+        key: &'static str,
+        /// The refused value, shortened if it is long.
+        value: String,
+    },
     /// A limit of 0 would act as 1.
     #[error("{key}=0 is not possible; set 1 or more, or -1 for no limit")]
     ZeroLimit {
@@ -229,6 +256,8 @@ impl ConfigDef {
                 .parse::<Condition>()
                 .map(drop)
                 .map_err(|error| ConfigError::NotACondition { key: self.name, error }),
+            ValueType::Rate if short && Rate::parse(value).is_some() => Ok(()),
+            ValueType::Rate => Err(ConfigError::NotARate { key: self.name, value: truncated(value) }),
             ValueType::Replicas if is_list_of_replicas(value) => Ok(()),
             ValueType::Replicas => Err(ConfigError::NotReplicas { key: self.name, value: truncated(value) }),
             ValueType::Choice { choices } => {
@@ -245,7 +274,7 @@ impl ConfigDef {
             ValueType::Number { default, .. } => default.to_string(),
             ValueType::Ratio { default } => default.to_string(),
             ValueType::Choice { choices } => choices[0].to_owned(),
-            ValueType::Topic | ValueType::Replicas | ValueType::Condition => String::new(),
+            ValueType::Topic | ValueType::Replicas | ValueType::Condition | ValueType::Rate => String::new(),
         }
     }
 
@@ -260,6 +289,11 @@ impl ConfigDef {
             panic!("{} is not a number", self.name)
         };
         self.own_value(configs).and_then(|value| value.parse().ok()).unwrap_or(default)
+    }
+
+    /// The value in force of a config with rates.
+    pub(super) fn rate(&self, configs: &BTreeMap<String, String>) -> Option<Rate> {
+        Rate::parse(self.own_value(configs)?)
     }
 
     /// The value in force of a config with ratios.

@@ -2,6 +2,7 @@
 
 use super::definition::ValueType::{self, Choice, Number};
 use super::definition::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
+use super::rate::Rate;
 use crate::Feature;
 use mq_types::{Backoff, Level};
 use std::collections::BTreeMap;
@@ -30,9 +31,15 @@ configs! {
         "The queue is deleted when no consumer has used it for this long, in milliseconds. -1: never.";
     KEEP_UNSETTLED = "keep.unsettled": Choice { choices: &["true", "false"] },
         "Whether the topic's built-in retention of seven days spares the records that the queue has not settled.";
+    KEY_FAIR = "key.fair": ValueType::FLAG,
+        "Whether the key with the fewest running jobs is served first, instead of the oldest record.";
+    KEY_LOCKS_MAX = "key.locks.max": Number { default: UNLIMITED, smallest: UNLIMITED, largest: i32::MAX as i64 },
+        "The maximum number of running jobs with the same key, at least 1. -1: no limit.";
     KEY_ORDER = "key.order": Choice { choices: &["false", "true", QueueConfig::EXCEPT_AMQP] },
         "Whether a record is delivered only after all earlier records with its key are settled or dead. except-amqp: \
          like true, but the routing key of an AMQP message does not count as a key.";
+    KEY_RATE_MAX = "key.rate.max": ValueType::Rate,
+        "The maximum rate of deliveries with the same key, including retries.";
     LENGTH_MAX = "length.max": LIMIT,
         "The maximum number of ready records per partition; see overflow. -1: no limit.";
     LENGTH_MAX_BYTES = "length.max.bytes": LIMIT,
@@ -46,8 +53,16 @@ configs! {
     OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
         "What happens when the queue is full. drop-head: the oldest records become dead letters. refuse: producers \
          receive QUEUE_FULL.";
+    PAUSED = "paused": ValueType::FLAG,
+        "Whether nothing is delivered. Running jobs can still be acknowledged.";
+    PAUSED_UNTIL_MS = "paused.until.ms": Number { default: 0, smallest: 0, largest: i64::MAX },
+        "Nothing is delivered before this time, in milliseconds since 1970.";
     PRIORITY_MAX = "priority.max": Number { default: 0, smallest: 0, largest: 255 },
         "The maximum effective priority in the mq-priority header. 0: priorities are disabled.";
+    RATE_BURST = "rate.burst": Number { default: 1, smallest: 1, largest: 1_000_000 },
+        "How many deliveries a queue with rate.max can save up while it is idle, and then make at once.";
+    RATE_MAX = "rate.max": ValueType::Rate,
+        "The maximum rate of deliveries of the whole queue, across all workers and partitions, including retries.";
     SINGLE_CONSUMER = "single.consumer": ValueType::FLAG,
         "Whether a single active consumer receives all records of a partition, while the others stand by.";
     START = "start": Choice { choices: &["earliest", "latest"] },
@@ -80,7 +95,35 @@ pub struct QueueConfig {
     pub has_single_consumer: bool,
     pub starts_at_latest: bool,
     pub ttl_ms: Option<i64>,
+    pub throttle: Throttle,
+    pub key_limits: KeyLimits,
 }
+
+/// The configs that limit the deliveries of a whole queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Throttle {
+    /// In ms since the Unix epoch; `i64::MAX`: until the queue is resumed.
+    pub paused_until_ms: i64,
+    /// See `rate.max`.
+    pub rate: Option<Rate>,
+    /// See `rate.burst`.
+    pub burst_count: u64,
+}
+
+/// The configs that limit the deliveries of each key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyLimits {
+    /// See `key.fair`.
+    pub is_fair: bool,
+    /// See `key.locks.max`.
+    pub locks_max: Option<u32>,
+    /// See `key.rate.max`.
+    pub rate: Option<Rate>,
+}
+
+/// The configs that need [`QueueConfig::FLOW_CONTROL`].
+const OF_FLOW_CONTROL: [&ConfigDef; 7] =
+    [&KEY_FAIR, &KEY_LOCKS_MAX, &KEY_RATE_MAX, &PAUSED, &PAUSED_UNTIL_MS, &RATE_BURST, &RATE_MAX];
 
 impl QueueConfig {
     /// All configs of queues, sorted by name.
@@ -102,9 +145,18 @@ impl QueueConfig {
     pub const RETENTION_CHOICE: Feature =
         Feature { name: "the config keep.unsettled", level: Level::SIXTEENTH };
 
+    /// The name of the config that pauses a queue until it is resumed.
+    pub const PAUSED: &str = PAUSED.name;
+    /// The name of the config that pauses a queue until a time.
+    pub const PAUSED_UNTIL_MS: &str = PAUSED_UNTIL_MS.name;
+    /// Pauses, rate limits and limits for keys, which an older leader would ignore.
+    pub const FLOW_CONTROL: Feature = Feature { name: "flow control of queues", level: Level::SIXTEENTH };
+
     /// What a cluster must have before a queue gets these configs, which are valid.
     pub fn features(configs: &BTreeMap<String, String>) -> impl Iterator<Item = Feature> {
-        configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE).into_iter()
+        let has_flow_control = OF_FLOW_CONTROL.iter().any(|key| configs.contains_key(key.name));
+        let retention_choice = configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE);
+        retention_choice.into_iter().chain(has_flow_control.then_some(Self::FLOW_CONTROL))
     }
 
     /// Checks configs that a client wants a queue to have.
@@ -113,10 +165,23 @@ impl QueueConfig {
     /// The first config that cannot be set.
     pub fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
         configs.iter().try_for_each(|(name, value)| find(name)?.check(value))?;
-        match KEY_ORDER.choice(configs) != "false" && PRIORITY_MAX.number(configs) > 0 {
-            true => Err(ConfigError::KeyOrderWithPriorities),
-            false => Ok(()),
+        let has_key_order = KEY_ORDER.choice(configs) != "false";
+        let has_priorities = PRIORITY_MAX.number(configs) > 0;
+        if has_key_order && has_priorities {
+            return Err(ConfigError::KeyOrderWithPriorities);
         }
+
+        let KeyLimits { is_fair, locks_max, rate } = QueueConfig::of(configs).key_limits;
+        let unordered = is_fair.then_some(KEY_FAIR.name).or(locks_max.map(|_| KEY_LOCKS_MAX.name));
+        if let Some(key) = unordered.filter(|_| has_key_order) {
+            let why = "with key.order, each key has one running job at most";
+            return Err(ConfigError::Conflict { key, other: KEY_ORDER.name, why });
+        }
+        if let Some(key) = unordered.or(rate.map(|_| KEY_RATE_MAX.name)).filter(|_| has_priorities) {
+            let why = "the next record is chosen either by its key or by its priority";
+            return Err(ConfigError::Conflict { key, other: PRIORITY_MAX.name, why });
+        }
+        Ok(())
     }
 
     /// Refuses values in `set` that a queue would replace with others. `all` has the queue's configs after the change.
@@ -126,9 +191,15 @@ impl QueueConfig {
         set: &BTreeMap<String, String>,
         all: &BTreeMap<String, String>,
     ) -> Result<(), ConfigError> {
-        if let Some(key) = [&ATTEMPTS_MAX, &DEAD_MAX, &LOCKS_MAX].into_iter().find(|key| key.number(set) == 0)
+        if let Some(key) = [&ATTEMPTS_MAX, &DEAD_MAX, &KEY_LOCKS_MAX, &LOCKS_MAX]
+            .into_iter()
+            .find(|key| key.number(set) == 0)
         {
             return Err(ConfigError::ZeroLimit { key: key.name });
+        }
+
+        if RATE_BURST.number(set) > 1 && RATE_MAX.rate(all).is_none() {
+            return Err(ConfigError::BurstWithoutRate);
         }
 
         let first_ms = BACKOFF_MS.number(set);
@@ -170,7 +241,27 @@ impl QueueConfig {
             has_single_consumer: is_set(&SINGLE_CONSUMER),
             starts_at_latest: START.choice(configs) == "latest",
             ttl_ms: limit(&TTL_MS).map(u64::cast_signed),
+            throttle: Throttle {
+                paused_until_ms: if is_set(&PAUSED) { i64::MAX } else { PAUSED_UNTIL_MS.number(configs) },
+                rate: RATE_MAX.rate(configs),
+                burst_count: RATE_BURST.number(configs).cast_unsigned(),
+            },
+            key_limits: KeyLimits {
+                is_fair: is_set(&KEY_FAIR),
+                locks_max: KEY_LOCKS_MAX.number(configs).try_into().ok(),
+                rate: KEY_RATE_MAX.rate(configs),
+            },
         }
+    }
+
+    /// Whether the keys of records decide what is delivered next.
+    pub fn has_key_rules(&self) -> bool {
+        self.has_key_order || self.key_limits != KeyLimits::default()
+    }
+
+    /// Whether a prefetched record would defeat a limit, by starting later than it was delivered.
+    pub fn is_metered(&self) -> bool {
+        self.throttle.rate.is_some() || self.key_limits != KeyLimits::default()
     }
 
     /// The topic to which a queue with these configs moves its dead letters.

@@ -55,6 +55,7 @@ impl Status {
             | Change::Restore(())
             | Change::SetTtl(_)
             | Change::KeepLocks(_)
+            | Change::RestKeys(_)
             | Change::Copy(()) => false,
         }
     }

@@ -5,6 +5,7 @@ mod catch_up_rate;
 pub(crate) mod checkpoints;
 pub(crate) mod events;
 pub(crate) mod inbox;
+mod loans;
 pub(crate) mod read_pacer;
 mod round_pacer;
 pub(crate) mod shard;

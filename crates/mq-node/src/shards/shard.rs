@@ -205,6 +205,10 @@ impl Shard {
                     self.heal(HealingJob::Supply { quorum, replica, entries });
                 }
                 Effect::Scan(scan) => scans.push(scan),
+                Effect::Borrow(borrowing) => {
+                    let loan = super::loans::borrow(Arc::clone(&self.scans.router), borrowing);
+                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(loan));
+                }
                 Effect::Upload(order) => {
                     let upload = crate::archive::upload(Arc::clone(&self.scans.router.local), order);
                     self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(upload));

@@ -98,6 +98,8 @@ struct Feed<W> {
     has_more: bool,
     /// Whether the latest pull has no reply. It may have locked records, which only the next one frees.
     is_unanswered: bool,
+    /// See [`Pulled::is_metered`].
+    is_metered: bool,
     dispatcher: Option<ConsumerId>,
     /// See [`Presence::rival_credit`].
     rival_credit: u64,
@@ -141,6 +143,7 @@ impl<W> Consumer<W> {
             wants_records: false,
             has_more: true,
             is_unanswered: false,
+            is_metered: false,
             dispatcher: None,
             rival_credit: 0,
             acks: Acks::new(has_backoff),
@@ -371,6 +374,7 @@ impl<W> Consumer<W> {
         {
             pace.note_lock(pulled.lock_ms);
         }
+        self.note_metering(feed, pulled.is_metered);
 
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = pulled.is_unknown;

@@ -15,6 +15,8 @@ const PATIENCE_PERIODS_COUNT: u64 = 3;
 #[derive(Debug)]
 pub(super) struct Pace {
     pub(super) concurrency: u64,
+    /// See [`mq_model::queues::Pulled::is_metered`].
+    pub(super) is_metered: bool,
     records_max: u64,
     period_ms: u64,
     began_ms: u64,
@@ -28,6 +30,7 @@ impl Pace {
     pub(super) fn new(concurrency: u64, records_max: u64) -> Pace {
         Pace {
             concurrency,
+            is_metered: false,
             records_max,
             period_ms: PERIOD_MS,
             began_ms: 0,
@@ -38,8 +41,8 @@ impl Pace {
     }
 
     pub(super) fn limit(&self) -> u64 {
-        if self.concurrency == 0 {
-            return 0;
+        if self.concurrency == 0 || self.is_metered {
+            return self.concurrency.min(self.records_max);
         }
         self.concurrency.max(self.answered_count).max(self.previous_answered_count).min(self.records_max)
     }

@@ -318,7 +318,7 @@ impl Queue {
         // Without its key, a parked record could be overtaken. One that is ready and unread holds up all later ones.
         let may_park = known.is_some() || !self.config.has_key_order;
         let due_ms = (delay_ms > 0 && may_park).then(|| context.now.wall_ms.saturating_add(delay_ms));
-        let key = due_ms.and(known).map_or(0, |known| known.key);
+        let key = due_ms.and(known).map_or(0, |known| self.parked_key(known.key));
         Deferral { due_ms, key, was_delivered: true, ..Deferral::default() }
     }
 

@@ -7,7 +7,7 @@ use crate::state::QueueState;
 use mq_model::Now;
 use mq_model::api::{self, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{Reply, Summary};
+use mq_model::queues::{Borrow, Reply, Summary};
 use mq_types::{Index, Offset, QuorumId, Term};
 use std::ops::Range;
 
@@ -70,6 +70,18 @@ pub enum Output {
     Scan(Scan),
     /// Tell the broker how the queues stand.
     Summaries(Vec<Summary>),
+    /// Get permits for a queue with a rate limit.
+    Borrow(Borrowing),
+}
+
+/// Asks the shell to send a request to the first partition of the topic, and to pass its loan back to this partition. After a loan
+/// without permits, the shell waits for the loan's time, and passes back an empty one. That is more exact than a tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Borrowing {
+    /// The id of the queue.
+    pub queue: u64,
+    /// The request.
+    pub request: Borrow,
 }
 
 /// The partition in one turn.
@@ -90,6 +102,8 @@ pub struct PartitionTurn<'a> {
     pub last_lock: &'a mut u64,
     /// The time. Its monotonic clock stands still while the broker is paused, so that no lease ends meanwhile.
     pub now: Now,
+    /// The monotonic clock including such pauses, by which rates are measured.
+    pub steady_ms: u64,
     /// The time by which records expire; `None` while the wall clock is not believed.
     pub believed_wall_ms: Option<i64>,
     /// The cluster's metadata.
@@ -109,6 +123,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) entry: Index,
     pub(super) last_lock: &'a mut u64,
     pub(super) now: Now,
+    pub(super) steady_ms: u64,
     pub(super) believed_wall_ms: Option<i64>,
     pub(super) image: &'a Image,
     pub(super) limits: Limits,
@@ -133,6 +148,7 @@ impl<'a> TurnContext<'a> {
             entry: turn.entry,
             last_lock: turn.last_lock,
             now: turn.now,
+            steady_ms: turn.steady_ms,
             believed_wall_ms: turn.believed_wall_ms,
             image: turn.image,
             limits: turn.limits,

@@ -66,7 +66,7 @@ impl Filter {
             ));
         }
         self.aside.insert(offset, key);
-        lookahead.keys.iter_mut().filter(|_| key != 0).for_each(|keys| keys.add(key, offset));
+        lookahead.keys.iter_mut().for_each(|keys| keys.add_waiting(key, offset));
         Ok(())
     }
 

@@ -28,7 +28,7 @@ pub(super) const WINDOW_RECORDS_MIN: usize = 64;
 pub(super) struct Known {
     pub(super) size_bytes: u32,
     pub(super) value_bytes: u32,
-    /// The hash of the key; 0 if there is none, or the queue has no key order.
+    /// The hash of the key; 0 if there is none, or the queue has no rules for keys.
     pub(super) key: u64,
     pub(super) appended_at_ms: i64,
     /// `i64::MAX`: never.
@@ -64,7 +64,7 @@ pub(super) struct Head {
 #[derive(Default)]
 pub(super) struct Lookahead {
     bands: BTreeMap<u32, Band>,
-    /// `None`: the queue has no key order.
+    /// `None`: the queue has no rules for keys.
     pub(super) keys: Option<KeyOrder>,
     /// `None`: the queue has no limit on its length.
     pub(super) tally: Option<Tally>,
@@ -91,12 +91,20 @@ impl Band {
 }
 
 impl Lookahead {
-    pub(super) fn new(has_key_order: bool, has_length_limit: bool) -> Lookahead {
-        let (keys, tally) = (has_key_order.then(KeyOrder::default), has_length_limit.then(Tally::default));
-        Lookahead { keys, tally, ..Lookahead::default() }
+    pub(super) fn new(keys: Option<KeyOrder>, has_length_limit: bool) -> Lookahead {
+        Lookahead { keys, tally: has_length_limit.then(Tally::default), ..Lookahead::default() }
     }
 
-    /// Key order has one band, also for records that got a priority while the queue had priorities.
+    fn is_fair(&self) -> bool {
+        self.keys.as_ref().is_some_and(|keys| keys.fair.is_some())
+    }
+
+    /// Whether the queue is fair, and can scan on to find the keys that have no record in its window.
+    pub(super) fn seeks_keys(&self) -> bool {
+        self.is_fair() && (self.known_count as usize) < self.depth_of_band().records
+    }
+
+    /// A queue with rules for keys has one band, also for records that got a priority while the queue had priorities.
     fn band_of(&self, priority_level: u32) -> u32 {
         if self.keys.is_some() { 0 } else { priority_level }
     }
@@ -267,9 +275,10 @@ impl Lookahead {
         self.keys.as_ref().map_or(Offset::MAX, |keys| keys.surplus.first())
     }
 
-    /// Whether a record that a scan has found comes after the surplus of its key.
-    pub(super) fn is_behind_surplus(&mut self, key: u64, offset: Offset) -> bool {
-        self.keys.as_mut().is_some_and(|keys| keys.is_behind_surplus(key, offset))
+    /// Whether a record that a scan has found must wait in the surplus of its key.
+    pub(super) fn is_surplus(&mut self, key: u64, offset: Offset) -> bool {
+        let is_crowded = self.known_count as usize >= self.depth_of_band().records / 2;
+        self.keys.as_mut().is_some_and(|keys| keys.is_surplus(key, offset, is_crowded))
     }
 
     /// Moves an unread record to the surplus of its key.
@@ -298,7 +307,7 @@ impl Lookahead {
     pub(super) fn refill_from_surplus(&mut self) {
         let is_count_lost = self.tally.as_mut().is_some_and(|tally| std::mem::take(&mut tally.has_forgotten));
         let first_unread = self.first_unread(None);
-        let count_max = self.depth_of_band().records / 4;
+        let count_max = self.refill_count();
         let Some(keys) = &mut self.keys else { return };
         for offset in keys.refill(first_unread, count_max) {
             self.add_unread(0, offset.alone());
@@ -310,6 +319,16 @@ impl Lookahead {
         } else if first < self.first_of(0) {
             self.recall(0, &(first..first + WINDOW_RECORDS_MIN as u64));
         }
+    }
+
+    /// The most records that one refill may bring. A fair queue keeps room for new keys, and waits until a refill is worth its scans.
+    fn refill_count(&self) -> usize {
+        let records = self.depth_of_band().records;
+        if !self.is_fair() {
+            return records / 4;
+        }
+        let room = (records - records / 8).saturating_sub(self.known_count as usize);
+        if room < records / 16 { 0 } else { room.min(records / 4) }
     }
 
     fn depth_of_band(&self) -> Depth {
@@ -329,13 +348,17 @@ impl Lookahead {
     /// The record to deliver next: the first one of the highest band whose first one `is_allowed`. `None` also while an
     /// unread record below `end` comes before it.
     pub(super) fn head(&mut self, end: Offset, is_allowed: impl Fn(&Known) -> bool) -> Option<Head> {
+        // A fair queue is always scanning, and its order is not that of the offsets.
+        let passes_unread = self.is_fair();
         for (priority_level, band) in self.bands.iter().rev() {
             let first = match &mut self.keys {
-                Some(keys) => first_in_key_order(keys, &band.window),
+                Some(keys) => first_in_key_order(keys, &band.window, &is_allowed),
                 None => band.window.first_key_value().map(|(offset, known)| (*offset, *known)),
             };
             match first {
-                Some((offset, known)) if offset < band.first_unread() && is_allowed(&known) => {
+                Some((offset, known))
+                    if (passes_unread || offset < band.first_unread()) && is_allowed(&known) =>
+                {
                     return Some(Head { priority_level: *priority_level, offset, known });
                 }
                 _ if band.first_unread() < first.map_or(end, |(offset, _)| offset) => return None,
@@ -348,13 +371,13 @@ impl Lookahead {
 
     /// About how many records could be delivered now.
     pub(super) fn available_count(&self) -> u64 {
-        self.keys.as_ref().map_or(self.known_count, |keys| self.known_count.min(keys.candidates.len() as u64))
+        self.keys.as_ref().map_or(self.known_count, |keys| self.known_count.min(keys.available_count()))
     }
 
     /// Whether there are records in the window, and each waits for an earlier one with its key.
     pub(super) fn waits_for_keys(&mut self) -> bool {
         if let Some((keys, band)) = self.keys.as_mut().zip(self.bands.get(&0)) {
-            first_in_key_order(keys, &band.window);
+            first_in_key_order(keys, &band.window, |_| true);
         }
         self.is_held_up_by_keys()
     }
@@ -426,8 +449,8 @@ impl Lookahead {
         runs.collect()
     }
 
-    /// The runs to scan next, ascending and below `end`. With `sorts`, the band of level 0 is read to its end.
-    pub(super) fn wanted(&mut self, end: Offset, sorts: bool) -> Vec<Range<Offset>> {
+    /// The runs to scan next, ascending and below `end`. With `reads_all`, the band of level 0 is read to its end.
+    pub(super) fn wanted(&mut self, end: Offset, reads_all: bool) -> Vec<Range<Offset>> {
         self.bands
             .retain(|_, band| !(band.window.is_empty() && band.unread.is_empty() && band.woken.is_empty()));
         let Depth { records, bytes } = self.depth_of_band();
@@ -435,7 +458,7 @@ impl Lookahead {
         let needs = with_unread.filter_map(|(priority_level, band)| {
             let is_short = band.window.len() <= records / 2 && band.size_bytes <= bytes / 2;
             let urgency = match band.first_unread() {
-                _ if sorts && *priority_level == 0 => 1,
+                _ if reads_all && *priority_level == 0 => 1,
                 first if first < band.first_known() => 2,
                 first if first < band.last_known() || is_short => 0,
                 _ => return None,
@@ -465,15 +488,23 @@ impl Lookahead {
     }
 }
 
-fn first_in_key_order(keys: &mut KeyOrder, window: &BTreeMap<Offset, Known>) -> Option<(Offset, Known)> {
-    loop {
-        let offset = *keys.candidates.first()?;
-        match window.get(&offset).filter(|known| keys.is_turn_of(known.key, offset)) {
-            Some(_) if planted!("stuck_key_blocks_others") && window.range(..offset).next().is_some() => {
-                return None;
-            }
-            Some(known) => return Some((offset, *known)),
-            None => keys.candidates.pop_first(),
-        };
+/// The record whose turn it is. If that is not allowed, the oldest one may be, as in a queue that is not fair.
+fn first_in_key_order(
+    keys: &mut KeyOrder,
+    window: &BTreeMap<Offset, Known>,
+    is_allowed: impl Fn(&Known) -> bool,
+) -> Option<(Offset, Known)> {
+    let offset = keys.first(|offset| window.get(&offset).map(|known| known.key))?;
+    if planted!("stuck_key_blocks_others") && window.range(..offset).next().is_some() {
+        return None;
     }
+
+    let known = window[&offset];
+    if !is_allowed(&known)
+        && let Some((&oldest, &of_oldest)) = window.first_key_value()
+        && keys.is_turn_of(of_oldest.key, oldest)
+    {
+        return Some((oldest, of_oldest));
+    }
+    Some((offset, known))
 }

@@ -2,6 +2,7 @@
 
 use super::context::TurnContext;
 use super::queue::{Queue, ScanPause};
+use mq_model::config::QueueConfig;
 use mq_model::queues::LEASE_MS;
 use mq_types::Offset;
 
@@ -13,6 +14,30 @@ pub(super) fn for_health(queue: &mut Queue, context: &TurnContext<'_>) -> Option
     limit_reached(queue, context).or_else(|| lasting_obstacle(queue, context))
 }
 
+/// Which of the queue's own flow controls keeps records from its consumers. That is no matter of health.
+fn throttling(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
+    let QueueConfig { throttle, key_limits, .. } = queue.config;
+    if throttle.paused_until_ms == i64::MAX {
+        return Some("the queue is paused; mqctl queue resume ends that".to_owned());
+    }
+    if queue.is_paused(context) {
+        let left_s = (throttle.paused_until_ms - context.now.wall_ms).cast_unsigned().div_ceil(1_000);
+        return Some(format!("the queue is paused for another {left_s} s; mqctl queue resume ends that"));
+    }
+    if !has_ready(queue, context) || !has_room(queue) {
+        return None;
+    }
+
+    let locks = key_limits.locks_max.map(|max| format!("key.locks.max={max}"));
+    let limits =
+        Vec::from_iter(locks.into_iter().chain(key_limits.rate.map(|rate| format!("key.rate.max={rate}"))));
+    if !limits.is_empty() && queue.lookahead.waits_for_keys() {
+        return Some(format!("each record waits for the limit of its key ({})", limits.join(", ")));
+    }
+    let rate = throttle.rate.filter(|_| queue.lookahead.available_count() > 0)?;
+    Some(format!("the queue delivers no faster than rate.max={rate}"))
+}
+
 fn lasting_obstacle(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
     let has_filter_conflict =
         !queue.filter.aside.is_empty() && queue.filter.wishes.refused(context.now_ms()).is_some();
@@ -22,12 +47,13 @@ fn lasting_obstacle(queue: &mut Queue, context: &TurnContext<'_>) -> Option<Stri
 
     let backlog = context.backlog(queue.id);
     let is_delayed = queue.lookahead.waits_for_keys() && queue.lookahead.waits_for_parked(backlog);
+    let is_intended = is_delayed || throttling(queue, context).is_some();
     let ready = queue.lookahead.oldest().map(|head| head.offset).min().unwrap_or(backlog.first());
     let conflict =
         "records are kept for a consumer with a different filter; give all consumers the same filter";
     let found = orphaned(queue)
         .or_else(|| has_filter_conflict.then(|| (backlog.first(), conflict.to_owned())))
-        .or_else(|| if is_delayed { None } else { Some((ready, withholding(queue, context)?)) });
+        .or_else(|| if is_intended { None } else { Some((ready, withholding(queue, context)?)) });
     let Some((offset, obstacle)) = found else {
         queue.waiting.stop();
         return None;
@@ -40,7 +66,9 @@ pub(super) fn for_description(queue: &mut Queue, context: &TurnContext<'_>) -> O
     if queue.commits_when_due {
         return limit_reached(queue, context);
     }
-    let ready = withholding(queue, context).or_else(|| lack_of_room(queue, context).map(str::to_owned));
+    let ready = throttling(queue, context)
+        .or_else(|| withholding(queue, context))
+        .or_else(|| lack_of_room(queue, context).map(str::to_owned));
     let orphaned = orphaned(queue).map(|(_, obstacle)| obstacle);
     let all = Vec::from_iter([isolating(queue), ready, detached(queue), orphaned].into_iter().flatten());
     (!all.is_empty()).then(|| all.join("; also, "))
@@ -69,15 +97,15 @@ fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
     let has_unread = queue.lookahead.first_unread(None) < context.offsets.end;
     if queue.is_backlog_full(backlog, context) {
         Some(BACKLOG_FULL.to_owned())
-    } else if queue.config.has_key_order
+    } else if queue.config.has_key_rules()
         && queue.lookahead.is_held_up_by_keys()
         && queue.is_read_far_enough
         && queue.is_surplus_full(context)
         && has_unread
     {
         Some(
-            "so many records wait for earlier ones with their keys (key.order) that later keys are not scanned; use more \
-             keys or more partitions"
+            "so many records wait for earlier ones with their keys that later keys are not scanned; use more keys or \
+             more partitions"
                 .to_owned(),
         )
     } else {

@@ -151,7 +151,50 @@ impl Queue {
             }
             None => {}
         }
+        if self.config.key_limits.rate.is_some() && !pulled.deliveries.is_empty() {
+            return self.unlogged_replies.push_back((context.entry, pull.id, pulled));
+        }
         context.reply(pull.id, Reply::Pulled(pulled));
+    }
+
+    /// Hands out the records whose keys a new leader would now let rest too.
+    pub(super) fn answer_logged(&mut self, context: &mut TurnContext<'_>) {
+        while let Some((_, id, pulled)) =
+            self.unlogged_replies.pop_front_if(|(entry, ..)| *entry <= context.applied)
+        {
+            context.reply(id, Reply::Pulled(pulled));
+        }
+    }
+
+    pub(super) fn is_paused(&self, context: &TurnContext<'_>) -> bool {
+        context.now.wall_ms < self.config.throttle.paused_until_ms
+    }
+
+    /// How many deliveries the pause and the rate of the queue allow now.
+    fn allowed_count(&self, context: &TurnContext<'_>) -> u64 {
+        match self.config.throttle.rate {
+            _ if self.is_paused(context) => 0,
+            Some(_) => self.permits.count(context),
+            None => u64::MAX,
+        }
+    }
+
+    /// Asks for the permits that waiting pulls could use at once.
+    pub(super) fn borrow_permits(&mut self, context: &mut TurnContext<'_>) {
+        if let Some(rate) = self.config.throttle.rate
+            && !self.pulls.is_empty()
+            && context.now_ms() >= self.grace_ends_ms
+            && !self.is_stopped(context)
+        {
+            let wanted_count = self.consumer_credit(context.now_ms()).min(self.lookahead.available_count());
+            self.permits.borrow(self.id, rate, wanted_count, context);
+        }
+    }
+
+    /// Whether there are records, and the lender has yet to say whether they may be delivered.
+    fn awaits_permits(&self, context: &TurnContext<'_>) -> bool {
+        let is_unanswered = self.allowed_count(context) == 0 && !self.permits.is_deferred();
+        is_unanswered && !self.is_stopped(context) && self.lookahead.available_count() > 0
     }
 
     fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
@@ -160,7 +203,7 @@ impl Queue {
         let is_count_known =
             self.grace_ends_ms == 0 || context.now_ms() > self.grace_ends_ms + u64::from(PULL_WAIT_MS_MAX);
         let subscribers_count = if is_count_known { self.consumers.subscribers_count } else { u32::MAX };
-        Pulled { ready_count, subscribers_count, ..Pulled::default() }
+        Pulled { ready_count, subscribers_count, is_metered: self.config.is_metered(), ..Pulled::default() }
     }
 
     /// Deals the records that can be delivered among the pulls, by priority and then the oldest pull first, and answers
@@ -175,7 +218,10 @@ impl Queue {
         let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
         let is_held_back =
             now_ms < self.grace_ends_ms || context.applied < self.paused_until.max(last_return);
-        let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
+        let may_deliver = !is_held_back
+            && !self.has_too_many_dead(backlog)
+            && self.allowed_count(context) > 0
+            && self.unidentified.is_empty();
         // The pulls to look at even if no record is left for everybody. Idle consumers are not among them.
         let mut listed = self.pulls.overdue(now_ms);
         if !(may_deliver && self.lookahead.available_count() > 0) && listed.is_empty() {
@@ -228,7 +274,7 @@ impl Queue {
         receivers: Receivers,
         context: &TurnContext<'_>,
     ) -> u64 {
-        let available_count = self.lookahead.available_count();
+        let available_count = self.lookahead.available_count().min(self.allowed_count(context));
         match receivers {
             Receivers::Nobody => 0,
             Receivers::Only(_) => available_count,
@@ -238,7 +284,7 @@ impl Queue {
                     return 0;
                 }
                 let credit = above.descend_to(priority, &self.consumers);
-                let count = match self.config.has_key_order {
+                let count = match self.config.has_key_order || self.config.is_metered() {
                     _ if credit == 0 || mq_types::planted!("priority_only_among_waiting_pulls") => {
                         return available_count;
                     }
@@ -270,6 +316,8 @@ impl Queue {
             self.is_read_far_enough && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2;
         (is_unread && (!is_window_full || self.may_pass_stuck_keys(context)))
             || self.lookahead.waits_for_woken()
+            || self.awaits_permits(context)
+            || !self.unidentified.is_empty()
             || (self.lookahead.has_surplus_due() && self.scan_pause.is_none())
             || self.taken.returning_count > 0
             || self.awaits_counting(pull.arrival_end, context)
@@ -322,8 +370,8 @@ impl Queue {
 
             *context.last_lock = delivery.token.number;
             delivery.token = context.sign(self.id, delivery.token);
+            self.count_delivery(&delivery, known.key);
             self.hold(offset, Hold::Locked(locked(&delivery)), context);
-            self.count_delivery(&delivery);
             total_bytes += u64::from(delivery.size_bytes);
             deliveries.push(delivery);
             next = self.next_for(pull, identity, &mut later, context);
@@ -352,8 +400,10 @@ impl Queue {
         Some(pulled)
     }
 
-    fn count_delivery(&mut self, delivery: &Delivery) {
+    fn count_delivery(&mut self, delivery: &Delivery, key: u64) {
         self.credit.use_one();
+        self.permits.use_one();
+        self.lookahead.keys.iter_mut().for_each(|keys| keys.note_delivery(key));
         self.totals.delivered += 1;
         if delivery.is_redelivered {
             self.totals.redelivered += 1;
@@ -414,7 +464,7 @@ impl Queue {
     fn next_to_deliver(&mut self, later: &mut Later, context: &mut TurnContext<'_>) -> Option<Head> {
         let backlog = context.backlog(self.id);
         let takes_new = !self.is_backlog_full(backlog, context);
-        while context.locks_left > 0 && !self.is_at_lock_limit() {
+        while context.locks_left > 0 && !self.is_at_lock_limit() && self.allowed_count(context) > 0 {
             let is_allowed = |known: &Known| takes_new || known.was_delivered || known.was_delayed;
             let head = self.lookahead.head(self.readable_end(context), is_allowed)?;
             if let Some(cause) = self.missed_death(&head, later, Moment::now(context)) {
@@ -483,23 +533,34 @@ impl Queue {
         self.consumers.single(now_ms >= self.grace_ends_ms)
     }
 
-    /// Brings the free credit up to date. Credit counts only if it can get records.
-    pub(super) fn count_credit(&mut self, context: &TurnContext<'_>) {
-        let (backlog, now, now_ms) = (context.backlog(self.id), Moment::now(context), context.now_ms());
-        self.count_held();
-        self.credit.forget_late_callers(now_ms);
-        let is_paused = context.locks_left == 0
+    /// Whether no consumer can get a record, whatever its credit.
+    fn is_stopped(&self, context: &TurnContext<'_>) -> bool {
+        let backlog = context.backlog(self.id);
+        context.locks_left == 0
+            || self.is_paused(context)
             || self.is_at_lock_limit()
             || self.has_too_many_dead(backlog)
-            || self.is_backlog_full(backlog, context);
-        let count = match self.receivers(now_ms) {
-            _ if is_paused => 0,
+    }
+
+    /// The credit of the consumers whose turn it is.
+    fn consumer_credit(&mut self, now_ms: u64) -> u64 {
+        match self.receivers(now_ms) {
             Receivers::Nobody => 0,
             Receivers::Only(active) => self.consumers.all[&active].credit(),
             Receivers::All => {
                 self.consumers.credit() + self.pulls.anonymous_credit() + self.credit.of_expected_callers()
             }
-        };
+        }
+    }
+
+    /// Brings the free credit up to date. Credit counts only if it can get records.
+    pub(super) fn count_credit(&mut self, context: &TurnContext<'_>) {
+        let (now, now_ms) = (Moment::now(context), context.now_ms());
+        self.count_held();
+        self.credit.forget_late_callers(now_ms);
+        let credit = self.consumer_credit(now_ms).min(self.allowed_count(context));
+        let is_full = self.is_backlog_full(context.backlog(self.id), context);
+        let count = if is_full || self.is_stopped(context) { 0 } else { credit };
         // Credit that was free while a record has waited for its key does not spare that record.
         if self.lookahead.waits_for_keys() && self.lookahead.first_unread(None) >= now.end {
             self.credit.set(0, now);

@@ -6,9 +6,13 @@ use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::filter::{Filter, UNUSED_MS_MIN};
 use super::kept_locks::LockKeeper;
+use super::key_order::KeyOrder;
+use super::key_rates::KeyRates;
 use super::leases;
+use super::lender::Lender;
 use super::lookahead::{Known, Lookahead};
 use super::parked::{self, Parked};
+use super::permits::Permits;
 use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
@@ -18,13 +22,15 @@ use crate::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
 use mq_model::Alarm;
-use mq_model::api::Error;
+use mq_model::api::{Error, RequestId};
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, LossCause, Status, Totals};
+use mq_model::queues::{
+    Cause, Change, Death, Deferral, KeyRests, LEASE_MS, LossCause, Pulled, Status, Totals,
+};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
@@ -32,6 +38,8 @@ const GRACE_MS: u64 = 500;
 /// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
 /// meanwhile.
 const DROP_GRACE_MS: u64 = 1_000;
+/// How long after its end the rest of a key is forgotten if no delivery does that, in ms.
+const REST_CLEANUP_MS: i64 = 10_000;
 
 /// Why the last scan has failed or stopped, and when to scan again.
 pub(super) struct ScanPause {
@@ -63,6 +71,14 @@ pub(super) struct Queue {
     pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
     pub(super) retries: Retries,
+    pub(super) lender: Lender,
+    pub(super) permits: Permits,
+    /// With `key.locks.max`, the locked records whose keys no scan has read. Nothing is delivered while there are any.
+    pub(super) unidentified: BTreeSet<Offset>,
+    /// With `key.rate.max`, the replies that wait for the entry with the rests of their keys.
+    pub(super) unlogged_replies: VecDeque<(Index, RequestId, Pulled)>,
+    /// When logged rests are forgotten next, in ms since the Unix epoch.
+    rest_cleanup_ms: i64,
     /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
     pub(super) isolation: Isolation,
     /// What batch pulls wait for after a merged batch has failed at the delivery limit.
@@ -137,6 +153,11 @@ impl Queue {
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
             retries: Retries::default(),
+            lender: if is_inherited { Lender::succeeding(context.steady_ms) } else { Lender::default() },
+            permits: Permits::default(),
+            unidentified: BTreeSet::new(),
+            unlogged_replies: VecDeque::new(),
+            rest_cleanup_ms: i64::MIN,
             isolation: Isolation::default(),
             stagger: None,
             limits_suspended_ms: None,
@@ -164,6 +185,7 @@ impl Queue {
             totals: Totals::default(),
         };
         queue.rebuild(backlog);
+        queue.load_key_rates(context);
         queue
     }
 
@@ -173,14 +195,51 @@ impl Queue {
             self.used_at_ms = context.now_ms();
         }
 
-        // An idle consumer's pull would keep the old duration for its next locks.
-        if self.config.lock_ms != listed.config.lock_ms {
+        // An idle consumer's pull would keep the old duration for its next locks, and the old prefetch.
+        if self.config.lock_ms != listed.config.lock_ms
+            || self.config.is_metered() != listed.config.is_metered()
+        {
             self.end_pulls_of_consumers(context);
         }
+        if self.config.throttle.rate.is_none() {
+            self.lender = Lender::default();
+        }
 
+        // A queue may be paused often, and that changes nothing that scans have told.
+        self.config.throttle = listed.config.throttle;
+        let has_new_key_rate = self.config.key_limits.rate != listed.config.key_limits.rate;
         let has_new_filter = self.filter.follow(listed);
         if std::mem::replace(&mut self.config, listed.config) != listed.config || has_new_filter {
             self.rebuild(context.backlog(self.id));
+        }
+        if has_new_key_rate {
+            self.load_key_rates(context);
+        }
+    }
+
+    fn load_key_rates(&mut self, context: &TurnContext<'_>) {
+        let logged = &context.backlog(self.id).resting_keys;
+        if let Some(keys) = &mut self.lookahead.keys {
+            let rate = self.config.key_limits.rate;
+            keys.rates = rate.map(|rate| KeyRates::new(rate, logged, context.now.wall_ms, context.steady_ms));
+        }
+    }
+
+    /// Logs the rests of the keys that this turn has served, and forgets old ones.
+    fn log_key_rests(&mut self, context: &mut TurnContext<'_>) {
+        let now_ms = context.now.wall_ms;
+        let rates = self.lookahead.keys.as_mut().and_then(|keys| keys.rates.as_mut());
+        let rests = rates.map(|rates| rates.take_unlogged(now_ms)).unwrap_or_default();
+        let first_end_ms = context.backlog(self.id).resting_keys.first_end_ms();
+        let due_ms = first_end_ms.map_or(i64::MAX, |end_ms| end_ms.saturating_add(REST_CLEANUP_MS));
+
+        let is_cleanup_due = due_ms <= now_ms && self.rest_cleanup_ms <= now_ms;
+        let is_awaited = self.unlogged_replies.back().is_some_and(|(entry, ..)| *entry == context.entry);
+        if is_awaited || is_cleanup_due {
+            context.commands.add_for_queue(self.id, Change::RestKeys(KeyRests { rests, now_ms }));
+            self.rest_cleanup_ms = now_ms.saturating_add(REST_CLEANUP_MS);
+        } else if due_ms > now_ms {
+            self.rest_cleanup_ms = due_ms;
         }
     }
 
@@ -208,13 +267,16 @@ impl Queue {
 
     /// Forgets all that scans have told.
     fn rebuild(&mut self, backlog: &QueueBacklog) {
-        self.lookahead = Lookahead::new(self.config.has_key_order, self.has_length_limit());
+        let rates = self.lookahead.keys.take().and_then(|keys| keys.rates);
+        let keys = self.config.has_key_rules().then(|| KeyOrder::new(&self.config, rates));
+        self.lookahead = Lookahead::new(keys, self.has_length_limit());
         self.parked.clear();
         self.committed.clear();
         self.filter.stopped_at_ms = None;
         self.filter.aside.clear();
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
             self.taken.known_mut(offset).map(Option::take);
+            self.unidentified.insert(offset);
         }
         backlog.within(ALL).for_each(|(offsets, status)| self.index(offsets, status));
     }
@@ -230,7 +292,7 @@ impl Queue {
         let Some(due_ms) = status.due_ms else { return };
         self.parked.add(due_ms, offsets.clone());
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
-            Offset::each(offsets).for_each(|offset| keys.add(status.key, offset));
+            Offset::each(offsets).for_each(|offset| keys.add_waiting(status.key, offset));
         }
     }
 
@@ -320,8 +382,7 @@ impl Queue {
                 self.lookahead.remove_unread(status.priority_level, offset.alone());
             }
             _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset.alone()),
-            _ if status.key == 0 => {}
-            _ => self.lookahead.keys.iter_mut().for_each(|keys| keys.add(status.key, offset)),
+            _ => self.lookahead.keys.iter_mut().for_each(|keys| keys.add_waiting(status.key, offset)),
         }
     }
 
@@ -347,6 +408,25 @@ impl Queue {
         if !is_ready {
             self.taken.note_status(offset.alone(), false);
         }
+        if self.is_unidentified(offset) {
+            self.unidentified.insert(offset);
+        }
+    }
+
+    fn is_unidentified(&self, offset: Offset) -> bool {
+        self.config.key_limits.locks_max.is_some()
+            && self.taken.get(offset).is_some_and(|taken| taken.known.is_none() && taken.lock().is_some())
+            && !self.lookahead.unread_within(&offset.alone()).is_empty()
+    }
+
+    /// Brings the limits of keys up to date, before the deliveries of a turn.
+    fn review_keys(&mut self, context: &TurnContext<'_>) {
+        if let Some(keys) = &mut self.lookahead.keys {
+            keys.advance(context.steady_ms);
+        }
+        let mut offsets = std::mem::take(&mut self.unidentified);
+        offsets.retain(|offset| self.is_unidentified(*offset));
+        self.unidentified = offsets;
     }
 
     /// Proposes a change of a record that is not settled, and takes the record until the command is applied.
@@ -418,7 +498,11 @@ impl Queue {
         let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
         Alarm {
             monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
-            wall_ms: expiries.chain(self.parked.next_due_ms()).min().unwrap_or(i64::MAX),
+            wall_ms: expiries
+                .chain(self.parked.next_due_ms())
+                .chain([self.rest_cleanup_ms])
+                .min()
+                .unwrap_or(i64::MAX),
         }
     }
 
@@ -447,12 +531,16 @@ impl Queue {
         while let Some(id) = self.consumers.with_new_losses.pop_first() {
             self.end_pull(Some(id), context); // its next pull gets the losses
         }
+        self.review_keys(context);
         self.count_credit(context);
         self.serve_pulls(context);
         if std::mem::take(&mut self.retries.has_passed_over) {
             self.serve_pulls(context);
         }
+        self.log_key_rests(context);
+        self.answer_logged(context);
         self.count_credit(context);
+        self.borrow_permits(context);
         self.admit_woken(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
@@ -467,7 +555,9 @@ impl Queue {
     }
 
     pub(super) fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
-        self.pulls.iter().for_each(|pull| outputs.push(Output::Reply(pull.id, Err(refusal.clone()))));
+        let unlogged = self.unlogged_replies.iter().map(|(_, id, _)| *id);
+        let waiting = self.pulls.iter().map(|pull| pull.id).chain(unlogged);
+        outputs.extend(waiting.map(|id| Output::Reply(id, Err(refusal.clone()))));
     }
 
     pub(super) fn is_asked(&self) -> bool {

@@ -1,6 +1,7 @@
 //! A queue's scans: asks for them, and sorts what they find into bands, parked records and nothing.
 
 use super::context::{Output, TurnContext};
+use super::key_order::KEYLESS;
 use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
 use super::queue::{Queue, ScanPause};
 use crate::ttl::longer_ttl_ms;
@@ -51,15 +52,15 @@ impl Queue {
 
     /// Whether only records beyond a window full of stuck keys could be delivered, and the surplus has room for those keys.
     pub(super) fn may_pass_stuck_keys(&self, context: &TurnContext<'_>) -> bool {
-        self.lookahead.is_held_up_by_keys()
-            && self.lookahead.first_unread(None) < context.offsets.end
-            && !self.is_surplus_full(context)
+        let has_others = self.lookahead.first_unread(None) < context.offsets.end
+            || (self.config.key_limits.is_fair && self.lookahead.has_surplus_due());
+        self.lookahead.is_held_up_by_keys() && has_others && !self.is_surplus_full(context)
     }
 
     pub(super) fn scan_ahead(&mut self, context: &mut TurnContext<'_>) {
         let is_key_awaited = std::mem::take(&mut self.is_key_awaited);
-        self.lookahead.depth = match is_key_awaited || self.is_busy() {
-            true if self.config.has_key_order => {
+        self.lookahead.depth = match is_key_awaited || self.is_busy() || self.config.key_limits.is_fair {
+            true if self.config.has_key_rules() => {
                 Depth { records: WIDE_FACTOR * context.limits.lookahead_records_max, bytes: u64::MAX }
             }
             false if !self.drops_head() && !self.commits_when_due => IDLE_DEPTH,
@@ -76,11 +77,18 @@ impl Queue {
             return;
         }
 
+        if !self.unidentified.is_empty() {
+            let offsets = Vec::from_iter(self.unidentified.iter().copied().take(WINDOW_RECORDS_MIN));
+            return offsets.into_iter().for_each(|offset| self.scan(offset.alone(), context));
+        }
+
         if !self.pulls.is_empty() && self.lookahead.waits_for_keys() && self.may_pass_stuck_keys(context) {
             self.lookahead.shed_surplus();
         }
         self.lookahead.refill_from_surplus();
-        let mut wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
+        let reads_all =
+            self.sorts(context) || (self.lookahead.seeks_keys() && !self.is_surplus_full(context));
+        let mut wanted = self.lookahead.wanted(context.offsets.end, reads_all);
         self.is_read_far_enough = wanted.is_empty();
 
         // Otherwise new records that need their priorities could put off the count for ever, and with it the deliveries.
@@ -238,8 +246,7 @@ impl Queue {
                 let is_placed = match self.read_record(offset, status, info, has_taken, context) {
                     Ok(None) => true,
                     Ok(Some(known))
-                        if self.lookahead.is_behind_surplus(known.key, offset)
-                            && !self.is_surplus_full(context) =>
+                        if self.lookahead.is_surplus(known.key, offset) && !self.is_surplus_full(context) =>
                     {
                         self.lookahead.remove_unread(priority_level, placed);
                         self.lookahead.add_to_surplus(offset, &known);
@@ -319,7 +326,7 @@ impl Queue {
         if self.commits_when_due && (due_ms.is_none() || planted!("scheduled_record_committed_early")) {
             self.change(offset, Change::Commit(()), context);
         } else if let Some(due_ms) = due_ms {
-            self.park(offset, due_ms, known.key, context);
+            self.park(offset, due_ms, self.parked_key(known.key), context);
         } else if !is_sorted {
             return Ok(Some(known));
         }
@@ -350,18 +357,31 @@ impl Queue {
             _ => i64::MAX,
         };
 
-        let is_ordered =
-            self.config.has_key_order && (self.config.orders_routing_keys || !info.has_routing_key);
         Known {
             size_bytes: info.size_bytes,
             value_bytes: info.value_bytes,
-            key: if is_ordered { info.key } else { 0 },
+            key: self.key_of(info),
             appended_at_ms,
             expires_at_ms,
             attempts: status.attempts,
             was_delivered: status.was_delivered,
             was_delayed: info.due_ms.is_some(),
         }
+    }
+
+    fn key_of(&self, info: &RecordInfo) -> u64 {
+        let config = &self.config;
+        let is_exempt = config.has_key_order && !config.orders_routing_keys && info.has_routing_key;
+        match info.key {
+            _ if is_exempt || !config.has_key_rules() => 0,
+            0 if config.key_limits.is_fair => KEYLESS,
+            key => key,
+        }
+    }
+
+    /// The key to log with a parked record. Without key order it holds up nothing, and equal statuses share a run.
+    pub(super) fn parked_key(&self, key: u64) -> u64 {
+        if self.config.has_key_order { key } else { 0 }
     }
 
     /// Limits of length and age hold without consumers too, and must not count what does not match.

@@ -96,6 +96,7 @@ fn add_configs(page: &mut Page, definitions: &[&ConfigDef]) {
             ValueType::Ratio { .. } => "0.0 to 1.0".to_owned(),
             ValueType::Choice { choices } => code_list(choices),
             ValueType::Condition => "[a condition](../use/queues.md#filters)".to_owned(),
+            ValueType::Rate => "[a rate](../use/flow-control.md#rate-limits), such as `100/1m`".to_owned(),
             ValueType::Replicas => "`*`, or a list like `0:1,0:2`".to_owned(),
             ValueType::Topic => "the name of a topic".to_owned(),
         };

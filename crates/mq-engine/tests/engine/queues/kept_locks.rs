@@ -12,7 +12,7 @@ use mq_types::TopicId;
 use mq_types::batch::NewRecord;
 
 impl Queue {
-    fn pull_kept(&mut self, mut holder: Option<&mut Holder>, records_max: u32) -> Vec<Token> {
+    pub(super) fn pull_kept(&mut self, mut holder: Option<&mut Holder>, records_max: u32) -> Vec<Token> {
         let presence = holder.as_mut().map(|holder| holder.presence(Role::Subscriber));
         let pull = Pull { presence, records_max, bytes_max: u64::MAX, keeps_locks: true, ..Pull::default() };
         let id = self.ask(Operation::Pull(pull));

@@ -37,6 +37,16 @@ impl<W> Consumer<W> {
         self.revise_credit(Credit { records, ..self.credit }, now_ms);
     }
 
+    /// A worker prefetches nothing while any of its queues is metered.
+    pub(super) fn note_metering(&mut self, feed: FeedId, is_metered: bool) {
+        if std::mem::replace(&mut self.feeds[feed.0].is_metered, is_metered) != is_metered
+            && let Some(pace) = &mut self.pace
+        {
+            pace.is_metered = self.feeds.iter().any(|feed| feed.is_metered);
+            self.credit.records = pace.limit();
+        }
+    }
+
     /// When [`Consumer::review_pace`] is due.
     pub fn pace_review_ms(&self) -> Option<u64> {
         self.pace.as_ref()?.period_ends_ms(self.used.records)

@@ -1,0 +1,82 @@
+//! The permits that one partition of a queue with `rate.max` has borrowed from the `lender`. Each allows one delivery.
+
+use super::context::{Borrowing, Output, TurnContext};
+use super::lender::{VALIDITY_MS_MAX, validity_ms};
+use mq_model::config::Rate;
+use mq_model::queues::{Borrow, Loan, LoanId};
+use mq_types::planted;
+
+/// After this time without news from the shell, the partition asks again, in ms.
+const SILENCE_MS_MAX: u64 = 2_000;
+
+/// A request for permits that has not brought any yet.
+#[derive(Clone, Copy)]
+struct Request {
+    id: LoanId,
+    asked_at_ms: u64,
+    validity_ms: u64,
+    /// The lender has named a later time.
+    is_deferred: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Permits {
+    count: u64,
+    expires_ms: u64,
+    request: Option<Request>,
+    /// How long the last loan has taken to arrive.
+    round_trip_ms: u64,
+}
+
+impl Permits {
+    pub(super) fn count(&self, context: &TurnContext<'_>) -> u64 {
+        if context.steady_ms < self.expires_ms { self.count } else { 0 }
+    }
+
+    pub(super) fn use_one(&mut self) {
+        if !planted!("flow_permit_used_again") {
+            self.count = self.count.saturating_sub(1);
+        }
+    }
+
+    /// Whether the lender has said that there are no permits now.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.request.is_some_and(|request| request.is_deferred)
+    }
+
+    /// Asks for so many permits, unless there are some, or a request is in flight.
+    pub(super) fn borrow(
+        &mut self,
+        queue: u64,
+        rate: Rate,
+        wanted_count: u64,
+        context: &mut TurnContext<'_>,
+    ) {
+        self.request.take_if(|request| request.asked_at_ms + SILENCE_MS_MAX <= context.steady_ms);
+        if wanted_count == 0 || self.request.is_some() || self.count(context) > 0 {
+            return;
+        }
+
+        // The numbers of locks are unique even if the leader begins again within its term.
+        *context.last_lock += 1;
+        let id = LoanId { quorum: context.quorum.0, term: context.term.0, number: *context.last_lock };
+
+        // With slow disks or distant brokers, the usual time would be over before any loan arrived.
+        let validity_ms = (2 * self.round_trip_ms).clamp(validity_ms(rate), VALIDITY_MS_MAX);
+        self.request = Some(Request { id, asked_at_ms: context.steady_ms, validity_ms, is_deferred: false });
+        context
+            .outputs
+            .push(Output::Borrow(Borrowing { queue, request: Borrow { id, wanted_count, validity_ms } }));
+    }
+
+    pub(super) fn take_loan(&mut self, loan: Loan, context: &TurnContext<'_>) {
+        let Some(request) = self.request.take_if(|request| request.id == loan.id) else { return };
+        if loan.wait_ms > 0 {
+            self.request = Some(Request { is_deferred: true, ..request });
+        } else if loan.count > 0 {
+            self.count = loan.count;
+            self.expires_ms = request.asked_at_ms + request.validity_ms;
+            self.round_trip_ms = context.steady_ms - request.asked_at_ms;
+        }
+    }
+}
