@@ -27,6 +27,12 @@ pub enum Queue {
     /// Change a queue's configs, creating the queue if necessary
     #[command(after_help = examples::ALTER)]
     Alter(QueueAlter),
+    /// Stop all deliveries, and let running jobs finish
+    #[command(after_help = examples::PAUSE)]
+    Pause(QueuePause),
+    /// End a pause
+    #[command(after_help = examples::RESUME)]
+    Resume(OneQueue),
     /// Requeue dead letters, and recently discarded records that are still in the log
     #[command(after_help = examples::REDRIVE)]
     Redrive(QueueRedrive),
@@ -122,6 +128,16 @@ pub struct QueueAlter {
     /// Do not ask before a change that can delete records
     #[arg(short, long)]
     pub yes: bool,
+}
+
+/// `queue pause`.
+#[derive(Debug, Args)]
+pub struct QueuePause {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    /// Resume after this time, e.g. 30s [default: pause until mqctl queue resume]
+    #[arg(long = "for", value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
+    pub duration: Option<std::time::Duration>,
 }
 
 /// `queue redrive`.

@@ -40,6 +40,20 @@ Examples:
   mqctl queue alter jobs auditors --set start=latest
   mqctl queue alter jobs workers --unset lock.ms";
 
+pub(crate) const PAUSE: &str = "\
+Examples:
+  mqctl queue pause jobs
+  mqctl queue pause jobs workers
+  mqctl queue pause jobs workers --for 30s
+
+Producers can still send, and TTLs and length limits still apply. --for does not shorten a pause without an end.";
+
+pub(crate) const RESUME: &str = "\
+Examples:
+  mqctl queue resume jobs
+  mqctl queue resume jobs workers
+  mqctl queue resume jobs workers -o json";
+
 pub(crate) const REDRIVE: &str = "\
 Examples:
   mqctl queue redrive jobs workers

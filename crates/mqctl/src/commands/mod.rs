@@ -45,6 +45,7 @@ mod profile;
 mod queue;
 mod queue_change;
 mod queue_explain;
+mod queue_pause;
 mod quota;
 mod search;
 mod standby;
@@ -176,6 +177,8 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::Describe(args) => queue::describe(session, args).await,
         Queue::Peek(args) => queue::peek(session, args).await,
         Queue::Alter(args) => queue_change::alter(session, args).await,
+        Queue::Pause(args) => queue_pause::pause(session, args).await,
+        Queue::Resume(args) => queue_pause::resume(session, args).await,
         Queue::Redrive(args) => queue_change::redrive(session, args).await,
         Queue::Release(args) => queue_change::release(session, args).await,
         Queue::TakeOver(args) => queue_change::take_over(session, args).await,

@@ -181,3 +181,22 @@ async fn describe_and_take_over_say_where_dead_letters_go() {
     assert!(mqctl.ok("queue describe t").await.contains("dead letters go to topic failed\n"));
     assert!(mqctl.says("queue take-over t").await.contains("the dead letters of g on t go to topic failed"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_or_throttled_queue_says_so_and_goes_on_when_it_is_freed() {
+    let setup =
+        ["topic create t -p 3", "queue alter t g --set rate.max=1/1h", "produce t -p 2 a b", "queue pause t"];
+    let (mqctl, _broker) = broker_after(&setup).await;
+    assert!(mqctl.ok("queue describe t").await.contains("the queue is paused"));
+    mqctl.fails(1, "queue pause t mistyped").await;
+
+    let mut worker = mqctl.start("consume t --queue g --auto-ack -n 2");
+    mqctl.ok("queue resume t").await;
+    worker.printed_until("a\n").await;
+    within(async { while !mqctl.ok("queue describe t").await.contains("no faster than rate.max=1/1h") {} })
+        .await;
+
+    mqctl.ok("queue alter t g --set rate.max=100/1s").await;
+    assert_eq!(outcome(&worker.finish().await).0, 0);
+    assert!(mqctl.fails(1, "queue alter t g --set rate.max=100").await.contains("such as 50/1s"));
+}

@@ -165,6 +165,8 @@ fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
         "queue alter jobs q --set dead.letter.topic=t",
         "queue describe jobs q",
         "queue take-over jobs q",
+        "queue pause jobs q",
+        "queue resume jobs q",
         "queue delete jobs q --yes",
     ]);
 }

@@ -1,0 +1,47 @@
+//! `mqctl queue pause` and `resume`.
+
+use jiff::Timestamp;
+use mq_client::v1::ConfigureQueueRequest;
+use mq_model::config::QueueConfig;
+
+use super::queue::find;
+use crate::{
+    cli::queue::{OneQueue, QueuePause},
+    json::queue::Altered,
+    session::Session,
+};
+
+/// `queue pause`.
+pub(super) async fn pause(session: &Session, args: QueuePause) -> anyhow::Result<()> {
+    let (key, value, until) = match args.duration {
+        Some(duration) => {
+            let end = Timestamp::now().checked_add(duration)?;
+            (QueueConfig::PAUSED_UNTIL_MS, end.as_millisecond().to_string(), format!("{end:.0}"))
+        }
+        None => (QueueConfig::PAUSED, true.to_string(), "mqctl queue resume".to_owned()),
+    };
+    let request = ConfigureQueueRequest { set: [(key.to_owned(), value)].into(), ..Default::default() };
+    configure(session, &args.queue, request, &format!("is paused until {until}")).await
+}
+
+/// `queue resume`.
+pub(super) async fn resume(session: &Session, args: OneQueue) -> anyhow::Result<()> {
+    let unset = [QueueConfig::PAUSED, QueueConfig::PAUSED_UNTIL_MS].map(str::to_owned).into();
+    configure(session, &args, ConfigureQueueRequest { unset, ..Default::default() }, "is not paused").await
+}
+
+async fn configure(
+    session: &Session,
+    named: &OneQueue,
+    change: ConfigureQueueRequest,
+    outcome: &str,
+) -> anyhow::Result<()> {
+    // The request would create a queue whose name is mistyped.
+    let queue = find(session, named).await?.summary;
+    let request = ConfigureQueueRequest { topic: queue.topic.clone(), group: queue.group.clone(), ..change };
+    let configs =
+        session.call(session.client.configure_queue(request)).await?.queue.unwrap_or_default().configs;
+
+    session.say(&format!("the queue of {} on {} {outcome}", queue.group, queue.topic));
+    session.output.print_json(&Altered { topic: queue.topic, group: queue.group, configs })
+}
