@@ -13,7 +13,7 @@ use crate::random::Random;
 use crate::time::ClockJumps;
 use crate::upgrade;
 use mq_log::ScrubOptions;
-use mq_model::config::TopicConfig;
+use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::groups::GROUP_POSITIONS;
 use std::collections::BTreeMap;
 
@@ -356,6 +356,16 @@ impl RunConfig {
             && self.archive.is_none()
             && self.compaction.is_none()
             && !self.has_wrong_clocks()
+    }
+
+    /// Whether the run has queues with limits on their rates and keys. The judge of backups does not know their topic, and a
+    /// replica that has missed entries may have forgotten the rests of keys.
+    pub(crate) fn has_flow_control(&self) -> bool {
+        self.has_decisions
+            && self.seed.is_multiple_of(2)
+            && self.level >= QueueConfig::FLOW_CONTROL.level
+            && self.archive.is_none()
+            && !self.heals()
     }
 
     /// The configs of a topic without queues, which a short built-in retention must not reach.

@@ -1,8 +1,9 @@
-//! The users of filters, recalls, half messages, scheduled records, partition locks and access keys. Each module holds its
+//! The users of filters, recalls, half messages, scheduled records, flow control, partition locks and access keys. Each module holds its
 //! own promises; here is one more:
 //!
 //! - K1: no two access keys have the same id.
 
+mod flow;
 mod halves;
 mod lockers;
 mod scheduled;
@@ -18,6 +19,7 @@ use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::time::EPOCH_WALL_MS;
 use bytes::Bytes;
+use flow::Flow;
 use halves::Halves;
 use lockers::Lockers;
 use mq_model::access::{ADMIN_ROLE, AccessKey, Change, CreateKey, CreateUser};
@@ -35,6 +37,7 @@ use std::sync::Arc;
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const COMPANION: &str = "orders~half";
 pub(crate) const SCHEDULED: &str = "orders~due";
+pub(crate) const METERED: &str = "calls-out";
 const TOPIC_ID: TopicId = TopicId([23; 16]);
 const TURN_US: u64 = 80_000;
 const NO_REPLY: Error = Error::OutcomeUnknown { why: "there was no reply" };
@@ -46,6 +49,7 @@ pub(super) enum DecisionCall {
     Half(halves::Call),
     Scheduled(scheduled::Call),
     Locker(lockers::Call),
+    Flow(flow::Call),
     Ignored,
 }
 
@@ -55,6 +59,7 @@ pub(crate) struct Decisions {
     halves: Halves,
     scheduled: Scheduled,
     lockers: Lockers,
+    flow: Option<Flow>,
     /// Responses are judged in the next turn, by the newest metadata.
     responses: Vec<(DecisionCall, Outcome)>,
 }
@@ -69,6 +74,7 @@ struct Turn {
     has_wrong_clocks: bool,
     outbox: Vec<(QuorumId, DecisionCall, ClientRequest)>,
     changes: Vec<Request>,
+    borrowings: Vec<mq_queues::Borrowing>,
 }
 
 impl Turn {
@@ -92,12 +98,7 @@ impl Turn {
     }
 
     fn change_queues(&mut self, group: &str, action: QueueAction) {
-        self.changes.push(Request::ChangeQueues(QueueChange {
-            name: group.to_owned(),
-            host: String::new(),
-            action: Some(action),
-            needs_created_host: false,
-        }));
+        self.changes.push(queue_change(group, action));
     }
 
     fn create_topics(&mut self) {
@@ -140,6 +141,15 @@ impl Turn {
     }
 }
 
+fn queue_change(group: &str, action: QueueAction) -> Request {
+    Request::ChangeQueues(QueueChange {
+        name: group.to_owned(),
+        host: String::new(),
+        action: Some(action),
+        needs_created_host: false,
+    })
+}
+
 fn record(headers: impl IntoIterator<Item = (&'static str, i64)>) -> Record {
     let headers = headers
         .into_iter()
@@ -163,6 +173,7 @@ impl Decisions {
             has_wrong_clocks: config.has_wrong_clocks(),
             outbox: Vec::new(),
             changes: Vec::new(),
+            borrowings: Vec::new(),
         };
         Decisions {
             turn,
@@ -170,6 +181,7 @@ impl Decisions {
             halves: Halves::default(),
             scheduled: Scheduled::default(),
             lockers: Lockers::default(),
+            flow: config.has_flow_control().then(Flow::default),
             responses: Vec::new(),
         }
     }
@@ -187,11 +199,12 @@ impl Decisions {
         self.halves.are_copied()?;
         self.scheduled.are_copied(&self.turn)?;
         self.lockers.have_made_way()?;
+        self.flow.iter().try_for_each(Flow::is_drained)?;
         self.selection.is_drained(&self.turn)
     }
 
     fn act(&mut self) -> Result<(), String> {
-        let Decisions { turn, selection, halves, scheduled, lockers, responses } = self;
+        let Decisions { turn, selection, halves, scheduled, lockers, flow, responses } = self;
         selection.excuse(turn);
         for (call, outcome) in responses.drain(..) {
             match call {
@@ -199,6 +212,9 @@ impl Decisions {
                 DecisionCall::Half(call) => halves.answered(call, outcome, turn)?,
                 DecisionCall::Scheduled(call) => scheduled.answered(call, outcome, turn)?,
                 DecisionCall::Locker(call) => lockers.answered(&call, outcome, turn)?,
+                DecisionCall::Flow(call) => {
+                    flow.as_mut().expect("it has called").answered(call, outcome, turn)?;
+                }
                 DecisionCall::Ignored => {}
             }
         }
@@ -206,6 +222,7 @@ impl Decisions {
         halves.act(turn);
         scheduled.act(turn);
         lockers.act(turn);
+        flow.iter_mut().for_each(|flow| flow.act(turn));
         if !turn.is_draining && turn.random.one_in(60) { turn.change_keys() } else { Ok(()) }
     }
 }
@@ -222,9 +239,12 @@ impl Clients {
         turn.image = Arc::clone(&io.context.newest_image);
         (turn.now_ms, turn.is_draining) =
             (EPOCH_WALL_MS + (io.context.now_us() / 1_000) as i64, self.is_draining);
+        turn.borrowings.append(&mut io.context.borrowings);
         let mut quorums = Vec::new();
         if turn.image.topic(COMPANION).is_some() && turn.image.topic(SCHEDULED).is_some() {
             quorums.extend([TOPIC, COMPANION, SCHEDULED].map(|topic| turn.quorum(topic)));
+            let metered = turn.image.topic(METERED).into_iter().flat_map(|topic| &topic.partitions);
+            quorums.extend(metered.map(|partition| partition.quorum));
             self.decisions.act()?;
         } else if self.metadata.brokers >= self.config.brokers && turn.random.one_in(4) {
             turn.create_topics();

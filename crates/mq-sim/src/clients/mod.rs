@@ -46,7 +46,7 @@ use transactions::{TransactionCall, Transactions};
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 9] = [
+pub(crate) const HIDDEN_TOPICS: [&str; 10] = [
     LEDGER,
     CALLS,
     crate::job::JOBS,
@@ -55,6 +55,7 @@ pub(crate) const HIDDEN_TOPICS: [&str; 9] = [
     ORDERS,
     COMPANION,
     SCHEDULED,
+    decisions::METERED,
     crate::archive::RESTORED,
 ];
 

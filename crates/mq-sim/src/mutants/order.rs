@@ -106,6 +106,8 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Jobs(|jobs| jobs.bound_ahead_count < 3), &["mark_committed"]),
     (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
     (Hint::Run(RunConfig::has_short_retention), &["retention_ignores_queues"]),
+    (Hint::Run(RunConfig::has_flow_control), &["flow_"]),
+    (Hint::Run(|run| run.transfers && !run.has_wrong_clocks()), &["flow_lender", "flow_key_rests"]),
     (Hint::Run(RunConfig::has_group_on_jobs), &["cleanup_ignores_groups"]),
     (Hint::Jobs(|jobs| jobs.has_ranked_workers), &["priority_only"]),
     (Hint::Jobs(|jobs| jobs.has_greedy_workers), &["credit_makes", "credit_forgotten", "priority_only"]),
@@ -192,7 +194,7 @@ impl Hint {
 pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
     let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
     let of_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
-    let of_decisions = ["filter", "recall", "recalls", "half", "scheduled", "access"];
+    let of_decisions = ["flow", "filter", "recall", "recalls", "half", "scheduled", "access"];
     let is_of_queues = is_in("/queues/")
         || is_in("/queue_driver")
         || is_in("/partition/cleanup")
