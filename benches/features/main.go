@@ -42,8 +42,10 @@ type feature struct {
 var features = map[string]feature{
 	"plain":             {start: plain},
 	"partitions-48":     {start: manyPartitions, partitionsCount: 48},
-	"key-order":         {start: keyOrder(manyKeysCount)},
-	"key-order-64-keys": {start: keyOrder(64)},
+	"key-order":         {start: keyed(manyKeysCount, "key.order", "true")},
+	"key-order-64-keys": {start: keyed(64, "key.order", "true")},
+	"key-fair":          {start: keyed(manyKeysCount, "key.fair", "true")},
+	"rate-limit":        {start: rateLimit},
 	"priority":          {start: priority},
 	"delay":             {start: delay},
 	"retry":             {start: retry},
@@ -184,11 +186,16 @@ func manyPartitions(l *load) {
 	l.useKeys(manyKeysCount)
 }
 
-func keyOrder(keysCount int64) func(*load) {
+func keyed(keysCount int64, config, value string) func(*load) {
 	return func(l *load) {
-		l.work(l.topic, "w", workersCount, map[string]string{"key.order": "true"}, l.count)
+		l.work(l.topic, "w", workersCount, map[string]string{config: value}, l.count)
 		l.useKeys(keysCount)
 	}
+}
+
+// rateLimit has a limit that is never reached, and so shows what the permits cost.
+func rateLimit(l *load) {
+	l.work(l.topic, "w", workersCount, map[string]string{"rate.max": "1000000/1s"}, l.count)
 }
 
 func priority(l *load) {

@@ -32,6 +32,8 @@ FEATURES = [
     "partitions-48",
     "key-order",
     "key-order-64-keys",
+    "key-fair",
+    "rate-limit",
     "priority",
     "delay",
     "retry",
@@ -46,6 +48,9 @@ FEATURES = [
     "one-caller-once",
     "round-trip",
 ]
+
+#: The broker alone implements these, so one library is enough to measure them.
+ONLY_IN_GO = {"key-fair", "rate-limit"}
 
 #: For each library, the commands that build its program and the one that runs it, all in BUILD.
 CLIENTS: dict[str, tuple[list[str], str]] = {
@@ -75,6 +80,8 @@ def build(client: str) -> None:
 
 def run_program(side: Side, feature: str, options: argparse.Namespace, data: Path) -> Figures | None:
     """Returns None if the library lacks the feature."""
+    if feature in ONLY_IN_GO and options.client != "go":
+        return None
     command = [*CLIENTS[options.client][1].split(), "-for", f"{options.seconds}s", feature]
     environment = os.environ | {"MQ_BROKERS": f"127.0.0.1:{side.port}"}
     with subprocess.Popen(command, cwd=BUILD, env=environment, stdout=subprocess.PIPE, text=True) as client:
