@@ -2,8 +2,8 @@
 //! of all partitions, including itself. A fixed share for each partition would waste those of the empty ones.
 //!
 //! A permit is used at most [`validity_ms`] after it was lent, and a borrower that is late by [`lateness_ms`] loses nothing. The
-//! interval between permits allows for both, so no period has more deliveries than the rate and the burst allow. A borrower whose
-//! loans travel for longer asks for more time, which the bucket then loses.
+//! interval between permits allows for both, so no period has more deliveries than the rate and the burst allow. Both times grow
+//! with the borrower's round trip, so slow disks or distant brokers lower the rate, and do not stop the queue.
 
 use mq_model::config::{Rate, Throttle};
 use mq_model::queues::{Borrow, Loan};
@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 const NS_PER_MS: i128 = 1_000_000;
 /// The longest that any permit is valid, in ms.
-pub(super) const VALIDITY_MS_MAX: u64 = 1_000;
+const VALIDITY_MS_MAX: u64 = 1_000;
 /// Loans are this far apart at high rates, in ms, so that one request brings many permits.
 const WAIT_MS_MIN: u64 = 5;
 /// A borrower asks again after this time at the latest, in ms, because the rate may have been raised.
@@ -21,12 +21,32 @@ const WAIT_MS_MAX: u64 = 1_000;
 const PATIENCE_MS: u64 = 100;
 
 /// For how long a permit can be used after the borrower has asked for it, in ms. The clocks of brokers need not agree on that.
-pub(super) fn validity_ms(rate: Rate) -> u64 {
-    (rate.period_ms / 20).min(VALIDITY_MS_MAX)
+pub(super) fn validity_ms(rate: Rate, round_trip_ms: u64) -> u64 {
+    (rate.period_ms / 20).max(round_trip_ms.saturating_mul(3)).min(VALIDITY_MS_MAX)
 }
 
-fn lateness_ms(rate: Rate) -> u64 {
-    (rate.period_ms / 50).min(1_000)
+fn lateness_ms(rate: Rate, round_trip_ms: u64) -> u64 {
+    (rate.period_ms / 50).max(round_trip_ms.saturating_mul(2)).min(VALIDITY_MS_MAX)
+}
+
+/// The greatest sum of these two times that any loan has had within the last one or two periods. Every period that contains such a
+/// loan must allow for it.
+#[derive(Default)]
+struct Slack {
+    current_ms: u64,
+    previous_ms: u64,
+    current_until_ms: u64,
+}
+
+impl Slack {
+    fn including(&mut self, slack_ms: u64, rate: Rate, now_ms: u64) -> u64 {
+        if self.current_until_ms <= now_ms {
+            self.previous_ms = std::mem::take(&mut self.current_ms);
+            self.current_until_ms = now_ms + rate.period_ms + VALIDITY_MS_MAX;
+        }
+        self.current_ms = self.current_ms.max(slack_ms);
+        self.current_ms.max(self.previous_ms)
+    }
 }
 
 /// A partition that waits for permits.
@@ -41,6 +61,7 @@ struct Borrower {
 pub(super) struct Lender {
     /// The bucket holds the time since this moment, in ns of the steady clock. `None`: it is full.
     empty_at_ns: Option<i128>,
+    slack: Slack,
     /// Permits are kept for the borrowers ahead of the one that asks, so that a distant partition is not starved.
     line: VecDeque<Borrower>,
 }
@@ -55,14 +76,16 @@ impl Lender {
     }
 
     pub(super) fn lend(&mut self, throttle: Throttle, borrow: Borrow, now_ms: u64) -> Loan {
-        let Borrow { id, wanted_count, .. } = borrow;
+        let Borrow { id, wanted_count, round_trip_ms } = borrow;
         // The borrower's metadata is ahead of this leader's, or behind it.
         let Some(rate) = throttle.rate else { return Loan { id, count: 0, wait_ms: PATIENCE_MS as u32 } };
 
         let now_ns = i128::from(now_ms) * NS_PER_MS;
-        let interval_ns = i128::from(rate.interval_ns(validity_ms(rate) + lateness_ms(rate)));
+        let lateness_ms = lateness_ms(rate, round_trip_ms);
+        let slack_ms = self.slack.including(validity_ms(rate, round_trip_ms) + lateness_ms, rate, now_ms);
+        let interval_ns = i128::from(rate.interval_ns(slack_ms));
         let capacity_ns =
-            i128::from(throttle.burst_count) * interval_ns + i128::from(lateness_ms(rate)) * NS_PER_MS;
+            i128::from(throttle.burst_count) * interval_ns + i128::from(lateness_ms) * NS_PER_MS;
         let saved_ns = self.empty_at_ns.map_or(capacity_ns, |at_ns| capacity_ns.min(now_ns - at_ns));
 
         let place = self.place_of(id.quorum, now_ms);
@@ -73,8 +96,7 @@ impl Lender {
             let share = spare_count / (self.line.len() - place) as u64;
             let count = share.min(wanted_count).max(lot_count);
             self.line.remove(place);
-            let overtime_ns = i128::from(borrow.validity_ms.saturating_sub(validity_ms(rate))) * NS_PER_MS;
-            self.empty_at_ns = Some(now_ns - saved_ns + i128::from(count) * interval_ns + overtime_ns);
+            self.empty_at_ns = Some(now_ns - saved_ns + i128::from(count) * interval_ns);
             return Loan { id, count, wait_ms: 0 };
         }
 
@@ -109,7 +131,7 @@ mod tests {
                 if next_ms[partition] <= now_ms {
                     let id = LoanId { quorum: partition as u64, ..LoanId::default() };
                     let loan =
-                        lender.lend(throttle, Borrow { id, wanted_count: 1_000, validity_ms: 0 }, now_ms);
+                        lender.lend(throttle, Borrow { id, wanted_count: 1_000, round_trip_ms: 0 }, now_ms);
                     lent[partition].extend((0..loan.count).map(|_| now_ms));
                     next_ms[partition] = now_ms + u64::from(loan.wait_ms) + 1 + partition as u64 % 4;
                 }
@@ -134,7 +156,7 @@ mod tests {
                 let case = format!("{count}/{period_ms} ms in {partitions_count} partitions");
                 let allowed_count = u64::from(count) * 60_000 / period_ms;
                 assert!(10 * times_ms.len() as u64 >= 9 * allowed_count, "{case}: {}", times_ms.len());
-                let span_ms = period_ms + validity_ms(Rate { count, period_ms });
+                let span_ms = period_ms + validity_ms(Rate { count, period_ms }, 0);
                 assert!(
                     times_ms.windows(count as usize + 1).all(|it| it[it.len() - 1] - it[0] >= span_ms),
                     "{case}"
@@ -142,6 +164,22 @@ mod tests {
                 assert!(lent.iter().all(|own| 3 * own.len() * partitions_count >= times_ms.len()), "{case}");
             }
         }
+    }
+
+    #[test]
+    fn a_distant_borrower_gets_most_of_the_rate_and_never_more() {
+        let (mut lender, limit) = (Lender::default(), throttle(50, 1_000, 1));
+        let (mut now_ms, mut lent) = (0, Vec::new());
+        while now_ms < 60_000 {
+            let round_trip_ms = if now_ms / 7_000 % 2 == 0 { 40 } else { 1 };
+            let loan =
+                lender.lend(limit, Borrow { wanted_count: 99, round_trip_ms, ..Borrow::default() }, now_ms);
+            let valid_until_ms = now_ms + validity_ms(limit.rate.expect("it is set"), round_trip_ms);
+            lent.extend((0..loan.count).map(|_| now_ms..valid_until_ms));
+            now_ms += u64::from(loan.wait_ms) + round_trip_ms;
+        }
+        assert!(lent.len() >= 2_400, "{}", lent.len());
+        assert!(lent.windows(51).all(|it| it[50].start >= it[0].end + 1_000));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The permits that one partition of a queue with `rate.max` has borrowed from the `lender`. Each allows one delivery.
 
 use super::context::{Borrowing, Output, TurnContext};
-use super::lender::{VALIDITY_MS_MAX, validity_ms};
+use super::lender::validity_ms;
 use mq_model::config::Rate;
 use mq_model::queues::{Borrow, Loan, LoanId};
 use mq_types::planted;
@@ -24,7 +24,7 @@ pub(super) struct Permits {
     count: u64,
     expires_ms: u64,
     request: Option<Request>,
-    /// How long the last loan has taken to arrive.
+    /// A moving average of the times that loans have taken to arrive.
     round_trip_ms: u64,
 }
 
@@ -61,12 +61,12 @@ impl Permits {
         *context.last_lock += 1;
         let id = LoanId { quorum: context.quorum.0, term: context.term.0, number: *context.last_lock };
 
-        // With slow disks or distant brokers, the usual time would be over before any loan arrived.
-        let validity_ms = (2 * self.round_trip_ms).clamp(validity_ms(rate), VALIDITY_MS_MAX);
+        let round_trip_ms = self.round_trip_ms;
+        let validity_ms = validity_ms(rate, round_trip_ms);
         self.request = Some(Request { id, asked_at_ms: context.steady_ms, validity_ms, is_deferred: false });
         context
             .outputs
-            .push(Output::Borrow(Borrowing { queue, request: Borrow { id, wanted_count, validity_ms } }));
+            .push(Output::Borrow(Borrowing { queue, request: Borrow { id, wanted_count, round_trip_ms } }));
     }
 
     pub(super) fn take_loan(&mut self, loan: Loan, context: &TurnContext<'_>) {
@@ -76,7 +76,8 @@ impl Permits {
         } else if loan.count > 0 {
             self.count = loan.count;
             self.expires_ms = request.asked_at_ms + request.validity_ms;
-            self.round_trip_ms = context.steady_ms - request.asked_at_ms;
+            self.round_trip_ms =
+                (3 * self.round_trip_ms + context.steady_ms - request.asked_at_ms).div_ceil(4);
         }
     }
 }

@@ -62,13 +62,15 @@ fn a_rate_delivers_what_is_lent_and_counts_retries() {
 }
 
 #[test]
-fn a_late_loan_is_not_used_and_the_next_one_lasts_longer() {
+fn a_late_loan_is_not_used_and_later_ones_last_longer() {
     let mut queue = Queue::with(&[("rate.max", "50/1s")]);
     queue.send(&[PLAIN]);
     let mut holder = queue.join(1, Role::Subscriber).unwrap();
     let pull = queue.wait(&mut holder, Role::Subscriber);
-    assert_eq!(queue.carry_loan(100).count, 1);
-    assert_eq!(queue.got(&mut holder, pull), None);
+    for _ in 0..2 {
+        assert_eq!(queue.carry_loan(100).count, 1);
+        assert_eq!(queue.got(&mut holder, pull), None);
+    }
     assert_eq!(queue.carry_loan(100).count, 1);
     assert_eq!(queue.got(&mut holder, pull), Some(vec![0]));
 }
