@@ -17,6 +17,7 @@ mod fullness;
 mod halves;
 mod inspection;
 mod kept_locks;
+mod key_handover;
 mod key_order;
 mod key_rates;
 mod leases;
@@ -111,7 +112,9 @@ impl Leader {
 
     /// Whether pulls wait for records. [`Leader::alarm`] covers their deadlines.
     pub fn has_pulls(&self) -> bool {
-        self.queues.values().any(|queue| !queue.pulls.is_empty() || !queue.unlogged_replies.is_empty())
+        self.queues
+            .values()
+            .any(|queue| !queue.pulls.is_empty() || queue.handover.waiting_requests().next().is_some())
     }
 
     /// The commands that wait for another write. The replica must propose them as the entry with this index.
@@ -397,13 +400,8 @@ impl Leader {
             Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
-            Operation::Borrow(borrow) => {
-                Reply::Lent(queue.lender.lend(queue.config.throttle, borrow, context.steady_ms))
-            }
-            Operation::Lend(loan) => {
-                queue.permits.take_loan(loan, context);
-                Reply::Changed(0)
-            }
+            Operation::Borrow(borrow) => Reply::Lent(queue.lend(borrow, context)),
+            Operation::Lend(loan) => Reply::Changed(queue.permits.take_loan(loan, context)),
             Operation::Peek(peek) => Reply::Peeked(list_records(queue, &peek, context)),
         };
         context.reply(id, at_once);

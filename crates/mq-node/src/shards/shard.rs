@@ -1,12 +1,14 @@
 //! The thread of a shard, which gives the engine all waiting inputs in one turn, and carries out the effects in order.
 
 use crate::clock::{self, Clock};
+use crate::local::Local;
 use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
 use crate::replicas::Replicas;
 use crate::security::Security;
 use crate::shards::events;
 use crate::shards::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
+use crate::shards::loans;
 use crate::shards::read_pacer::ReadPacer;
 use crate::shards::writer::Writer;
 use crate::upkeep::compaction::{self, CompactionJob};
@@ -180,6 +182,15 @@ impl Shard {
         }
     }
 
+    /// Runs a task until it ends or the broker stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(task));
+    }
+
+    fn local(&self) -> Arc<Local> {
+        Arc::clone(&self.scans.router.local)
+    }
+
     /// Returns the results of the scans that were done at once.
     fn carry_out(&mut self, effects: Vec<Effect>) -> Vec<Input> {
         let (mut messages, mut to_wake, mut scans) = (Vec::new(), Vec::new(), Vec::new());
@@ -206,17 +217,10 @@ impl Shard {
                 }
                 Effect::Scan(scan) => scans.push(scan),
                 Effect::Borrow(borrowing) => {
-                    let loan = super::loans::borrow(Arc::clone(&self.scans.router), borrowing);
-                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(loan));
+                    self.spawn(loans::borrow(Arc::clone(&self.scans.router), borrowing))
                 }
-                Effect::Upload(order) => {
-                    let upload = crate::archive::upload(Arc::clone(&self.scans.router.local), order);
-                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(upload));
-                }
-                Effect::Inspect(order) => {
-                    let inspection = crate::archive::inspect(Arc::clone(&self.scans.router.local), order);
-                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(inspection));
-                }
+                Effect::Upload(order) => self.spawn(crate::archive::upload(self.local(), order)),
+                Effect::Inspect(order) => self.spawn(crate::archive::inspect(self.local(), order)),
                 Effect::AskGroups { quorum, settled_until } => {
                     self.replicas.views.cleanups.add(quorum, settled_until);
                 }

@@ -69,15 +69,20 @@ impl Permits {
             .push(Output::Borrow(Borrowing { queue, request: Borrow { id, wanted_count, round_trip_ms } }));
     }
 
-    pub(super) fn take_loan(&mut self, loan: Loan, context: &TurnContext<'_>) {
-        let Some(request) = self.request.take_if(|request| request.id == loan.id) else { return };
-        if loan.wait_ms > 0 {
-            self.request = Some(Request { is_deferred: true, ..request });
-        } else if loan.count > 0 {
-            self.count = loan.count;
-            self.expires_ms = request.asked_at_ms + request.validity_ms;
-            self.round_trip_ms =
-                (3 * self.round_trip_ms + context.steady_ms - request.asked_at_ms).div_ceil(4);
+    /// Returns how many permits the partition has now.
+    pub(super) fn take_loan(&mut self, loan: Loan, context: &TurnContext<'_>) -> u64 {
+        match self.request.take_if(|request| request.id == loan.id) {
+            Some(request) if loan.wait_ms > 0 => {
+                self.request = Some(Request { is_deferred: true, ..request })
+            }
+            Some(request) if loan.count > 0 => {
+                self.count = loan.count;
+                self.expires_ms = request.asked_at_ms + request.validity_ms;
+                self.round_trip_ms =
+                    (3 * self.round_trip_ms + context.steady_ms - request.asked_at_ms).div_ceil(4);
+            }
+            _ => {}
         }
+        self.count(context)
     }
 }

@@ -17,8 +17,8 @@ use crate::failures::{further_attempt, is_final_delivery};
 use crate::isolation::may_share_batch;
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Change, ConsumerId, Delivery, IDLE_WAIT_MS_MAX, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled,
-    Reply, Role, Token,
+    Borrow, Change, ConsumerId, Delivery, IDLE_WAIT_MS_MAX, Loan, PULL_WAIT_MS_MAX, PrefetchChange, Presence,
+    Pull, Pulled, Reply, Role, Token,
 };
 use mq_types::{BrokerId, Index, Offset};
 
@@ -152,18 +152,9 @@ impl Queue {
             None => {}
         }
         if self.config.key_limits.rate.is_some() && !pulled.deliveries.is_empty() {
-            return self.unlogged_replies.push_back((context.entry, pull.id, pulled));
+            return self.handover.hold_reply(pull.id, pulled, context);
         }
         context.reply(pull.id, Reply::Pulled(pulled));
-    }
-
-    /// Hands out the records whose keys a new leader would now let rest too.
-    pub(super) fn answer_logged(&mut self, context: &mut TurnContext<'_>) {
-        while let Some((_, id, pulled)) =
-            self.unlogged_replies.pop_front_if(|(entry, ..)| *entry <= context.applied)
-        {
-            context.reply(id, Reply::Pulled(pulled));
-        }
     }
 
     pub(super) fn is_paused(&self, context: &TurnContext<'_>) -> bool {
@@ -177,6 +168,10 @@ impl Queue {
             Some(_) => self.permits.count(context),
             None => u64::MAX,
         }
+    }
+
+    pub(super) fn lend(&mut self, borrow: Borrow, context: &TurnContext<'_>) -> Loan {
+        self.lender.lend(self.config.throttle, borrow, context.steady_ms)
     }
 
     /// Asks for the permits that waiting pulls could use at once.
@@ -221,7 +216,7 @@ impl Queue {
         let may_deliver = !is_held_back
             && !self.has_too_many_dead(backlog)
             && self.allowed_count(context) > 0
-            && self.unidentified.is_empty();
+            && self.handover.unidentified.is_empty();
         // The pulls to look at even if no record is left for everybody. Idle consumers are not among them.
         let mut listed = self.pulls.overdue(now_ms);
         if !(may_deliver && self.lookahead.available_count() > 0) && listed.is_empty() {
@@ -317,7 +312,7 @@ impl Queue {
         (is_unread && (!is_window_full || self.may_pass_stuck_keys(context)))
             || self.lookahead.waits_for_woken()
             || self.awaits_permits(context)
-            || !self.unidentified.is_empty()
+            || !self.handover.unidentified.is_empty()
             || (self.lookahead.has_surplus_due() && self.scan_pause.is_none())
             || self.taken.returning_count > 0
             || self.awaits_counting(pull.arrival_end, context)

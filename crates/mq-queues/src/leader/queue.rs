@@ -6,6 +6,7 @@ use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::filter::{Filter, UNUSED_MS_MIN};
 use super::kept_locks::LockKeeper;
+use super::key_handover::KeyHandover;
 use super::key_order::KeyOrder;
 use super::key_rates::KeyRates;
 use super::leases;
@@ -22,15 +23,13 @@ use crate::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
 use mq_model::Alarm;
-use mq_model::api::{Error, RequestId};
+use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{
-    Cause, Change, Death, Deferral, KeyRests, LEASE_MS, LossCause, Pulled, Status, Totals,
-};
+use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, LossCause, Status, Totals};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
@@ -38,8 +37,6 @@ const GRACE_MS: u64 = 500;
 /// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
 /// meanwhile.
 const DROP_GRACE_MS: u64 = 1_000;
-/// How long after its end the rest of a key is forgotten if no delivery does that, in ms.
-const REST_CLEANUP_MS: i64 = 10_000;
 
 /// Why the last scan has failed or stopped, and when to scan again.
 pub(super) struct ScanPause {
@@ -73,12 +70,7 @@ pub(super) struct Queue {
     pub(super) retries: Retries,
     pub(super) lender: Lender,
     pub(super) permits: Permits,
-    /// With `key.locks.max`, the locked records whose keys no scan has read. Nothing is delivered while there are any.
-    pub(super) unidentified: BTreeSet<Offset>,
-    /// With `key.rate.max`, the replies that wait for the entry with the rests of their keys.
-    pub(super) unlogged_replies: VecDeque<(Index, RequestId, Pulled)>,
-    /// When logged rests are forgotten next, in ms since the Unix epoch.
-    rest_cleanup_ms: i64,
+    pub(super) handover: KeyHandover,
     /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
     pub(super) isolation: Isolation,
     /// What batch pulls wait for after a merged batch has failed at the delivery limit.
@@ -155,9 +147,7 @@ impl Queue {
             retries: Retries::default(),
             lender: if is_inherited { Lender::succeeding(context.steady_ms) } else { Lender::default() },
             permits: Permits::default(),
-            unidentified: BTreeSet::new(),
-            unlogged_replies: VecDeque::new(),
-            rest_cleanup_ms: i64::MIN,
+            handover: KeyHandover::default(),
             isolation: Isolation::default(),
             stagger: None,
             limits_suspended_ms: None,
@@ -225,24 +215,6 @@ impl Queue {
         }
     }
 
-    /// Logs the rests of the keys that this turn has served, and forgets old ones.
-    fn log_key_rests(&mut self, context: &mut TurnContext<'_>) {
-        let now_ms = context.now.wall_ms;
-        let rates = self.lookahead.keys.as_mut().and_then(|keys| keys.rates.as_mut());
-        let rests = rates.map(|rates| rates.take_unlogged(now_ms)).unwrap_or_default();
-        let first_end_ms = context.backlog(self.id).resting_keys.first_end_ms();
-        let due_ms = first_end_ms.map_or(i64::MAX, |end_ms| end_ms.saturating_add(REST_CLEANUP_MS));
-
-        let is_cleanup_due = due_ms <= now_ms && self.rest_cleanup_ms <= now_ms;
-        let is_awaited = self.unlogged_replies.back().is_some_and(|(entry, ..)| *entry == context.entry);
-        if is_awaited || is_cleanup_due {
-            context.commands.add_for_queue(self.id, Change::RestKeys(KeyRests { rests, now_ms }));
-            self.rest_cleanup_ms = now_ms.saturating_add(REST_CLEANUP_MS);
-        } else if due_ms > now_ms {
-            self.rest_cleanup_ms = due_ms;
-        }
-    }
-
     /// Notes that the subscribers have been there until this turn. An idle queue has no turns.
     pub(super) fn note_subscribers(&mut self, now_ms: u64) {
         if self.consumers.subscribers_count > 0 {
@@ -276,7 +248,7 @@ impl Queue {
         self.filter.aside.clear();
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
             self.taken.known_mut(offset).map(Option::take);
-            self.unidentified.insert(offset);
+            self.note_unidentified(offset);
         }
         backlog.within(ALL).for_each(|(offsets, status)| self.index(offsets, status));
     }
@@ -408,25 +380,16 @@ impl Queue {
         if !is_ready {
             self.taken.note_status(offset.alone(), false);
         }
-        if self.is_unidentified(offset) {
-            self.unidentified.insert(offset);
-        }
+        self.note_unidentified(offset);
     }
 
-    fn is_unidentified(&self, offset: Offset) -> bool {
-        self.config.key_limits.locks_max.is_some()
-            && self.taken.get(offset).is_some_and(|taken| taken.known.is_none() && taken.lock().is_some())
-            && !self.lookahead.unread_within(&offset.alone()).is_empty()
-    }
-
-    /// Brings the limits of keys up to date, before the deliveries of a turn.
-    fn review_keys(&mut self, context: &TurnContext<'_>) {
-        if let Some(keys) = &mut self.lookahead.keys {
-            keys.advance(context.steady_ms);
+    /// Notes a taken record whose key may be unknown. The next deliveries look at it again.
+    fn note_unidentified(&mut self, offset: Offset) {
+        if self.config.key_limits.locks_max.is_some()
+            && self.taken.get(offset).is_some_and(|it| it.known.is_none())
+        {
+            self.handover.unidentified.insert(offset);
         }
-        let mut offsets = std::mem::take(&mut self.unidentified);
-        offsets.retain(|offset| self.is_unidentified(*offset));
-        self.unidentified = offsets;
     }
 
     /// Proposes a change of a record that is not settled, and takes the record until the command is applied.
@@ -500,7 +463,7 @@ impl Queue {
             monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
             wall_ms: expiries
                 .chain(self.parked.next_due_ms())
-                .chain([self.rest_cleanup_ms])
+                .chain([self.handover.cleanup_ms])
                 .min()
                 .unwrap_or(i64::MAX),
         }
@@ -531,14 +494,15 @@ impl Queue {
         while let Some(id) = self.consumers.with_new_losses.pop_first() {
             self.end_pull(Some(id), context); // its next pull gets the losses
         }
-        self.review_keys(context);
+        self.lookahead.keys.iter_mut().for_each(|keys| keys.advance(context.steady_ms));
+        self.handover.review_unidentified(&self.taken, &self.lookahead);
         self.count_credit(context);
         self.serve_pulls(context);
         if std::mem::take(&mut self.retries.has_passed_over) {
             self.serve_pulls(context);
         }
-        self.log_key_rests(context);
-        self.answer_logged(context);
+        let rates = self.lookahead.keys.as_mut().and_then(|keys| keys.rates.as_mut());
+        self.handover.log_rests(self.id, rates, context);
         self.count_credit(context);
         self.borrow_permits(context);
         self.admit_woken(context);
@@ -555,8 +519,7 @@ impl Queue {
     }
 
     pub(super) fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
-        let unlogged = self.unlogged_replies.iter().map(|(_, id, _)| *id);
-        let waiting = self.pulls.iter().map(|pull| pull.id).chain(unlogged);
+        let waiting = self.pulls.iter().map(|pull| pull.id).chain(self.handover.waiting_requests());
         outputs.extend(waiting.map(|id| Output::Reply(id, Err(refusal.clone()))));
     }
 

@@ -77,8 +77,8 @@ impl Queue {
             return;
         }
 
-        if !self.unidentified.is_empty() {
-            let offsets = Vec::from_iter(self.unidentified.iter().copied().take(WINDOW_RECORDS_MIN));
+        if !self.handover.unidentified.is_empty() {
+            let offsets = Vec::from_iter(self.handover.unidentified.iter().copied().take(WINDOW_RECORDS_MIN));
             return offsets.into_iter().for_each(|offset| self.scan(offset.alone(), context));
         }
 

@@ -1,4 +1,4 @@
-//! What the tasks of a consumer share: its state, and the steps that concern all of its feeds.
+//! The state that the tasks of a consumer share, and the steps that concern all of its feeds.
 
 use super::dispatcher::Dispatcher;
 use super::feed::Feed;
