@@ -50,7 +50,7 @@ type Place = (usize, usize);
 pub(in crate::clients) enum Call {
     Produce { partition: usize, key: u64, count: u64 },
     Pull { place: Place, sent_ms: i64 },
-    Accept { place: Place, offset: u64 },
+    Accept { place: Place, token: Token },
     Borrow(Borrowing),
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Flow {
     pulling: BTreeSet<Place>,
     deliveries: Vec<Delivery>,
     /// The answers to send, each with its time.
-    running: Vec<(i64, Place, Token)>,
+    running: Vec<(i64, Place, Token, Verdict)>,
     /// The loans without permits whose time has not come.
     deferred: Vec<(i64, u64, LoanId)>,
 }
@@ -138,11 +138,10 @@ impl Flow {
         if !turn.is_draining && self.undone.len() < BACKLOG_MAX_COUNT && turn.random.one_in(4) {
             produce(turn);
         }
-        for (_, place, token) in self.running.extract_if(.., |(at_ms, ..)| *at_ms <= now_ms) {
-            let is_retried = turn.random.one_in(3) && !turn.is_draining;
-            let ack = Ack::new(if is_retried { Verdict::Release } else { Verdict::Accept }, vec![token]);
-            let accept = DecisionCall::Flow(Call::Accept { place, offset: token.offset });
-            let call = if is_retried { DecisionCall::Ignored } else { accept };
+        for (_, place, token, verdict) in self.running.extract_if(.., |(at_ms, ..)| *at_ms <= now_ms) {
+            let ack = Ack::new(verdict, vec![token]);
+            let accept = DecisionCall::Flow(Call::Accept { place, token });
+            let call = if verdict == Verdict::Accept { accept } else { DecisionCall::Ignored };
             ask(turn, place, Operation::Acknowledge(Acknowledge { acks: vec![ack] }), call);
         }
         self.pull(turn);
@@ -184,15 +183,14 @@ impl Flow {
             (Call::Pull { place, sent_ms }, Ok(api::Reply::Queue(Reply::Pulled(pulled)))) => {
                 return self.pulled(place, sent_ms, &pulled, turn);
             }
-            (Call::Accept { place, offset }, Ok(api::Reply::Queue(Reply::Acknowledged(lost)))) => {
+            (Call::Accept { place, token }, Ok(api::Reply::Queue(Reply::Acknowledged(lost)))) => {
                 if lost.tokens.is_empty() {
-                    self.undone.remove(&(place, offset));
-                    self.done.insert((place, offset));
+                    self.undone.remove(&(place, token.offset));
+                    self.done.insert((place, token.offset));
                 }
             }
-            (Call::Accept { place, offset }, _) => {
-                let last = self.deliveries.iter().rfind(|it| (it.place, it.token.offset) == (place, offset));
-                self.running.extend(last.map(|it| (turn.now_ms + 500, place, it.token)));
+            (Call::Accept { place, token }, _) => {
+                self.running.push((turn.now_ms + 500, place, token, Verdict::Accept))
             }
             (Call::Borrow(Borrowing { queue, request }), outcome) => {
                 let loan = match outcome {
@@ -212,7 +210,9 @@ impl Flow {
     fn pulled(&mut self, place: Place, sent_ms: i64, pulled: &Pulled, turn: &mut Turn) -> Result<(), String> {
         for token in pulled.deliveries.iter().map(|delivery| delivery.token) {
             let answers_at_ms = turn.now_ms + turn.random.below(700) as i64;
-            self.running.push((answers_at_ms, place, token));
+            let is_retried = turn.random.one_in(3) && !turn.is_draining;
+            let verdict = if is_retried { Verdict::Release } else { Verdict::Accept };
+            self.running.push((answers_at_ms, place, token, verdict));
             self.deliveries.push(Delivery { place, token, within_ms: sent_ms..=turn.now_ms, answers_at_ms });
 
             let key = self.keys.get(&(place.1, token.offset));
