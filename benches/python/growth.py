@@ -1,6 +1,6 @@
 """Shows whether the cost of a job depends on the shape of its queue.
 
-2,000 jobs a second go to queues of a usual shape, and then to those in which one or two dimensions are ten times as large. The
+500 jobs a second go to queues of a usual shape, and then to those in which one or two dimensions are ten times as large. The
 script prints the broker's CPU time for a job, and its ratio to that of the usual shape.
 
 Needs Linux and Go. The data is kept in target/tmp, which must be on a real disk.
@@ -54,12 +54,13 @@ def main() -> None:
 
     build("go")
     (ROOT / "target" / "tmp").mkdir(exist_ok=True)
-    usual_us = statistics.median(measure((), options) for _ in range(max(3, options.rounds)))
-    print(f"usual: {usual_us:.0f} µs", flush=True)
     for count in (1, 2):
         for grown in itertools.combinations(options.dimensions or USUAL, count):
-            cpu_us = statistics.median(measure(grown, options) for _ in range(options.rounds))
-            print(f"{' and '.join(grown)}: {cpu_us:.0f} µs, ratio {cpu_us / usual_us:.2f}", flush=True)
+            # The speed of a machine drifts by more than the ratios differ, so each round has its own reference.
+            rounds = [(measure((), options), measure(grown, options)) for _ in range(options.rounds)]
+            cpu_us = statistics.median(grown_us for _, grown_us in rounds)
+            ratio = statistics.median(grown_us / usual_us for usual_us, grown_us in rounds)
+            print(f"{' and '.join(grown)}: {cpu_us:.0f} µs, ratio {ratio:.2f}", flush=True)
 
 
 if __name__ == "__main__":

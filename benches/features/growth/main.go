@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	jobsPerSecond     = 2_000
+	// jobsPerSecond leaves the broker idle time. A busy one would hide a higher cost by forming larger batches.
+	jobsPerSecond     = 500
 	workerConcurrency = 8
 	drainTimeout      = time.Minute
 	// settleTime lets the brokers park the delayed jobs and finish their checkpoints before the measurement.
