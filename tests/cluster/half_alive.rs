@@ -90,8 +90,12 @@ impl Scene {
 
     /// A consumer at broker 1, whose exclusive queue is bound to `amq.fanout`.
     fn subscribe(&self) -> Client {
+        self.subscribe_at(0)
+    }
+
+    fn subscribe_at(&self, broker: usize) -> Client {
         self.wait(async {
-            let mut client = connect_to_amqp(0).await;
+            let mut client = connect_to_amqp(broker).await;
             let (queue, exchange) = ("own".to_owned(), "amq.fanout".to_owned());
             let declare = Method::QueueDeclare {
                 queue: queue.clone(),
@@ -265,6 +269,19 @@ fn the_consumer_of_an_exclusive_queue_is_told_if_a_message_was_confirmed_without
 
     let told = scene.wait(subscriber.method());
     assert!(matches!(told, Method::BasicCancel { .. } | Method::ConnectionClose { .. }), "{told:?}");
+}
+
+#[test]
+#[ignore = "needs root: cargo xtask ci"]
+fn a_client_that_fails_over_at_once_gets_its_exclusive_queue_again() {
+    let mut scene = Scene::start();
+    let _lost = scene.subscribe();
+    scene.cluster.kill(0);
+    let mut subscriber = scene.subscribe_at(1);
+
+    scene.publish();
+    let delivered = scene.wait(subscriber.method());
+    assert!(matches!(delivered, Method::BasicDeliver { .. }), "{delivered:?}");
 }
 
 #[test]

@@ -209,6 +209,10 @@ impl VirtualHost {
             if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
         let mut refusal = PRECONDITION_FAILED
             .because(format_args!("{} is being created and deleted", self.named("queue", &name)));
+        if let Some(owner) = self.find(&self.image(), &name).and_then(|found| found.declared.owner) {
+            self.authorize(AmqpAction::Declare, "queue", &name)?;
+            Box::pin(self.exchanges.owners.until_certain(owner)).await;
+        }
         for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
             let image = self.image();
             self.authorize(AmqpAction::Declare, "queue", &name)?;

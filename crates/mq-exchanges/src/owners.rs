@@ -17,6 +17,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// A broker's exclusive queues are deleted when so many sweeps in a row have found it absent. Their publishers wait until
 /// then, and fewer would take a reconnect for the end. Sweeps are counted, so that a pause of this broker is not.
 const ABSENT_SWEEPS_MAX: u32 = 3;
+/// For how many sweeps a declaration waits for the fate of a silent broker, which the others may vouch for at first.
+const DOUBT_SWEEPS_MAX: u32 = 2 * ABSENT_SWEEPS_MAX;
 
 /// Who can still own a queue.
 pub(crate) struct Owners {
@@ -52,6 +54,17 @@ impl Owners {
         let was_absent =
             self.absent_sweeps.lock().get(&owner).is_some_and(|count| *count >= ABSENT_SWEEPS_MAX);
         self.has_ended(owner) || (was_absent && self.broker.absent_brokers().contains(&broker))
+    }
+
+    /// Waits while it is unclear whether a connection has ended with its broker. A client that fails over declares its queue again
+    /// at once, and a refusal would be final for it.
+    pub(crate) async fn until_certain(&self, owner: ConsumerId) {
+        for _ in 0..DOUBT_SWEEPS_MAX {
+            if !self.broker.is_silent(BrokerId(owner.broker)) || self.is_given_up(owner) {
+                return;
+            }
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+        }
     }
 
     /// Deletes the exclusive queues of ended connections, for ever. The controller's leader does so for absent brokers.

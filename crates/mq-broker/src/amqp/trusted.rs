@@ -63,6 +63,11 @@ impl TrustedBroker {
         contacts.keys().copied().filter(|broker| !is_present(*broker)).collect()
     }
 
+    /// Whether this is another broker that does not answer this one. It is absent once the others agree.
+    pub fn is_silent(&self, broker: BrokerId) -> bool {
+        self.queues.node.peers.contacts().get(&broker).is_some_and(|contact| !contact.is_serving())
+    }
+
     /// Whether this broker leads the controller.
     pub fn leads_controller(&self) -> bool {
         self.queues.node.views.view(QuorumId::CONTROLLER).is_some_and(|view| view.serving)
