@@ -217,7 +217,7 @@ impl Shard {
                 }
                 Effect::Scan(scan) => scans.push(scan),
                 Effect::Borrow(borrowing) => {
-                    self.spawn(loans::borrow(Arc::clone(&self.scans.router), borrowing))
+                    self.spawn(loans::borrow(Arc::clone(&self.scans.router), borrowing));
                 }
                 Effect::Upload(order) => self.spawn(crate::archive::upload(self.local(), order)),
                 Effect::Inspect(order) => self.spawn(crate::archive::inspect(self.local(), order)),

@@ -73,7 +73,7 @@ impl Permits {
     pub(super) fn take_loan(&mut self, loan: Loan, context: &TurnContext<'_>) -> u64 {
         match self.request.take_if(|request| request.id == loan.id) {
             Some(request) if loan.wait_ms > 0 => {
-                self.request = Some(Request { is_deferred: true, ..request })
+                self.request = Some(Request { is_deferred: true, ..request });
             }
             Some(request) if loan.count > 0 => {
                 self.count = loan.count;

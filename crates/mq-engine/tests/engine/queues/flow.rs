@@ -15,9 +15,10 @@ impl Queue {
     fn carry_loan(&mut self, delay_ms: u64) -> Loan {
         self.broker.settle();
         let borrowing = self.broker.borrowings.pop().expect("the leader asks for permits");
-        let loan = self.call(Operation::Borrow(borrowing.request)).unwrap().try_into().unwrap();
+        let loan =
+            self.call(Operation::Borrow(borrowing.request)).and_then(Loan::try_from).expect("it leads");
         self.broker.pass(delay_ms);
-        self.call(Operation::Lend(loan)).unwrap();
+        self.call(Operation::Lend(loan)).expect("it leads");
         loan
     }
 }

@@ -190,7 +190,7 @@ impl Flow {
                 }
             }
             (Call::Accept { place, token }, _) => {
-                self.running.push((turn.now_ms + 500, place, token, Verdict::Accept))
+                self.running.push((turn.now_ms + 500, place, token, Verdict::Accept));
             }
             (Call::Borrow(Borrowing { queue, request }), outcome) => {
                 let loan = match outcome {
