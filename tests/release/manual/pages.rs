@@ -26,6 +26,7 @@ pages! {
     groups: "docs/use/groups.md" needs A_BROKER,
     exactly_once: "docs/use/exactly-once.md" needs A_BROKER,
     queues: "docs/use/queues.md" needs A_BROKER,
+    flow_control: "docs/use/flow-control.md" needs A_BROKER,
     compaction: "docs/use/compaction.md" needs A_BROKER,
     search: "docs/use/search.md" needs A_BROKER,
     http: "docs/use/http.md" needs A_BROKER,
