@@ -98,6 +98,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (1, "mq-checker", Lower),
     (0, "mq-types", Lower),
     (0, "mq-platform", Lower),
+    (0, "mq-cron", Lower),
     (0, "mq-proto", Lower),
     (0, "mq-kafka-wire", Lower),
     (0, "mq-amqp-wire", Lower),
