@@ -1,7 +1,7 @@
 //! A cron expression and the local times that it matches, without a time zone.
 //!
 //! croner parses the fields and searches the calendar. It never sees a zone, because its rules for daylight saving time
-//! differ from those of Debian's cron: it skips or repeats `30 1-5/2 * * *`.
+//! differ from those of Debian's cron: it takes `30 0-4/2 * * *` for a wildcard, which may be skipped or repeated.
 
 use croner::parser::CronParser;
 use jiff::civil::DateTime;
@@ -18,6 +18,7 @@ const FIELDS: [(&str, &str); 6] = [
     ("month", "1-12 or JAN-DEC"),
     ("day-of-week", "0-7 or SUN-SAT"),
 ];
+const WEEKDAY_INDEX: usize = 5;
 
 /// A valid cron expression.
 #[derive(Clone, Debug)]
@@ -99,16 +100,42 @@ fn expand(nickname: &str) -> Result<&'static str, String> {
 
 /// Parses one field on its own, because croner's errors do not name the field.
 fn check_field(index: usize, field: &str) -> Result<(), String> {
+    let (name, values) = FIELDS[index];
+
+    if let Some(item) = field.split(',').find(|item| is_ambiguous(index, item)) {
+        return Err(format!(
+            "{item:?} in the {name} field is ambiguous: write a numeric range, as in 1-5 or 1-5/2"
+        ));
+    }
+
     let mut alone = ["*"; 6];
     alone[index] = field;
-    if compile(alone, false).is_ok() {
+    let needs_both_days = false;
+
+    // croner would split at Unicode spaces, and take the rest of the field for a year.
+    let is_printable_ascii = field.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_printable_ascii && compile(alone, needs_both_days).is_ok() {
         return Ok(());
     }
 
-    let (name, values) = FIELDS[index];
     Err(format!(
         "the {name} field {field:?} is invalid: use {values}, with *, lists, ascending ranges or steps"
     ))
+}
+
+/// True for list items on which implementations of cron disagree: whether `/5` is a wildcard, whether `MON/2` includes
+/// Sunday, and whether `0-SUN` is one day or seven.
+fn is_ambiguous(index: usize, item: &str) -> bool {
+    let range = item.split('/').next().unwrap_or(item);
+    let has_step = item.contains('/');
+    if index != WEEKDAY_INDEX {
+        return has_step && range.is_empty();
+    }
+
+    match range.split_once('-') {
+        Some((first, last)) => first.parse() == Ok(0) && last.eq_ignore_ascii_case("SUN"),
+        None => has_step && !is_wildcard(range),
+    }
 }
 
 fn is_wildcard(field: &str) -> bool {

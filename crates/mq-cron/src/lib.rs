@@ -9,7 +9,7 @@ mod zone;
 
 use std::ops::RangeInclusive;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::expression::Expression;
 use crate::zone::Zone;
@@ -19,6 +19,11 @@ const TICKS_SECONDS: RangeInclusive<i64> = 0..=95_586_047_999;
 
 /// The calendar repeats every 28 years between two centuries, so an expression without a tick in this period has none.
 const CALENDAR_CYCLE_SECONDS: i64 = 29 * 366 * 86_400;
+
+/// No two offsets of a zone differ by more. An instant that is this far from both the start of a search and the nearest
+/// matching local time therefore matches with no offset. The searches skip such instants; a rare date would otherwise be
+/// searched again at each transition before it.
+const OFFSET_CHANGE_MAX: SignedDuration = SignedDuration::from_hours(48);
 
 /// Why a cron expression or its time zone is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,8 +69,7 @@ impl Cron {
     /// The first tick strictly after `ms`. Both are milliseconds since the Unix epoch.
     #[must_use]
     pub fn next_after(&self, ms: i64) -> Option<i64> {
-        let second = ms.div_euclid(1000).max(TICKS_SECONDS.start() - 1);
-        let after = Timestamp::from_second(second).ok()?;
+        let after = search_start(ms);
 
         let tick = if self.expression.has_fixed_times() {
             let local = self.expression.next_after(self.zone.latest_shown(after))?;
@@ -80,8 +84,7 @@ impl Cron {
     /// The last tick at or before `ms`. Both are milliseconds since the Unix epoch.
     #[must_use]
     pub fn latest_until(&self, ms: i64) -> Option<i64> {
-        let second = ms.div_euclid(1000).min(*TICKS_SECONDS.end());
-        let until = Timestamp::from_second(second).ok()?;
+        let until = search_start(ms);
 
         let tick = if self.expression.has_fixed_times() {
             let local = self.expression.latest_until(self.zone.latest_shown(until))?;
@@ -96,13 +99,19 @@ impl Cron {
     /// Local time is continuous only while the zone's offset is constant, so each such period is searched on its own.
     fn next_wildcard_after(&self, mut after: Timestamp) -> Option<Timestamp> {
         loop {
-            let first = after.checked_add(zone::SECOND).ok()?;
+            let first = after + zone::SECOND;
             let offset = self.zone.offset(first);
             let local = self.expression.next_after(offset.to_datetime(after))?;
             let tick = offset.to_timestamp(local).ok()?;
 
             match self.zone.transition_after(first) {
-                Some(transition) if transition <= tick => after = transition - zone::SECOND,
+                Some(transition) if transition <= tick => {
+                    let can_skip = after + OFFSET_CHANGE_MAX < transition;
+                    after = transition - zone::SECOND;
+                    if can_skip {
+                        after = after.max(tick - OFFSET_CHANGE_MAX);
+                    }
+                }
                 _ => return Some(tick),
             }
         }
@@ -116,11 +125,23 @@ impl Cron {
             let tick = offset.to_timestamp(local).ok()?;
 
             match self.zone.transition_until(until) {
-                Some(transition) if transition > tick => until = transition - zone::SECOND,
+                Some(transition) if transition > tick => {
+                    let can_skip = transition + OFFSET_CHANGE_MAX < until;
+                    until = transition - zone::SECOND;
+                    if can_skip {
+                        until = until.min(tick + OFFSET_CHANGE_MAX);
+                    }
+                }
                 _ => return Some(tick),
             }
         }
     }
+}
+
+/// The whole second at which a search begins. It is limited to the supported years, so that no arithmetic overflows.
+fn search_start(ms: i64) -> Timestamp {
+    let second = ms.div_euclid(1000).clamp(TICKS_SECONDS.start() - 1, *TICKS_SECONDS.end());
+    Timestamp::from_second(second).expect("jiff supports the years up to 9999")
 }
 
 /// The tick in milliseconds since the Unix epoch, unless it lies outside the supported years.

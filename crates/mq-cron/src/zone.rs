@@ -43,8 +43,7 @@ impl Zone {
 
     /// The last transition at or before `instant`.
     pub(crate) fn transition_until(&self, instant: Timestamp) -> Option<Timestamp> {
-        let next_second = instant.checked_add(SECOND).ok()?;
-        Some(self.0.preceding(next_second).next()?.timestamp())
+        Some(self.0.preceding(instant + SECOND).next()?.timestamp())
     }
 
     /// The latest local time that the clocks have shown up to `instant`. While they repeat an hour, that is the last

@@ -16,7 +16,8 @@ const TEST_FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// Crates that must be deterministic: they have no clock, random numbers, threads or I/O.
-const PURE: [&str; 11] = [
+const PURE: [&str; 12] = [
+    "mq-cron",
     "mq-types",
     "mq-log",
     "mq-raft",
