@@ -70,11 +70,6 @@ pub enum ConfigError {
         key: String,
     },
     /// Two configs of a queue exclude each other.
-    #[error(
-        "key.order and priority.max are mutually exclusive: a record of higher priority would overtake its key"
-    )]
-    KeyOrderWithPriorities,
-    /// Two configs of a queue's flow control exclude each other.
     #[error("{key} and {other} are mutually exclusive: {why}")]
     Conflict {
         /// The name of one config.

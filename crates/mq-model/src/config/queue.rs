@@ -168,7 +168,8 @@ impl QueueConfig {
         let has_key_order = KEY_ORDER.choice(configs) != "false";
         let has_priorities = PRIORITY_MAX.number(configs) > 0;
         if has_key_order && has_priorities {
-            return Err(ConfigError::KeyOrderWithPriorities);
+            let why = "a record of higher priority would overtake its key";
+            return Err(ConfigError::Conflict { key: KEY_ORDER.name, other: PRIORITY_MAX.name, why });
         }
 
         let KeyLimits { is_fair, locks_max, rate } = QueueConfig::of(configs).key_limits;
