@@ -13,5 +13,5 @@ pub use definition::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use group::{GroupConfig, MemberTiming};
 pub use kept::MIN_INSYNC_REPLICAS;
 pub use queue::{KeyLimits, QueueConfig, Throttle};
-pub use rate::Rate;
+pub use rate::{NS_PER_MS, Rate};
 pub use topic::{BrokerDefaults, CompactionConfig, Tiering, TopicConfig};

@@ -11,6 +11,7 @@ mod credit;
 mod death_times;
 mod decisions;
 mod deferred_locks;
+mod deliveries;
 mod fair_turns;
 mod filter;
 mod fullness;
@@ -37,6 +38,7 @@ mod surplus;
 mod sweeps;
 pub(crate) mod taken;
 mod tally;
+mod turns;
 mod wait_clock;
 mod waiting_pulls;
 mod wishes;
@@ -52,6 +54,7 @@ use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
 use mq_model::Alarm;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::image::DeclaredQueue;
 use mq_model::invariants::Check;
 use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary, TtlChange};
 use mq_types::{BrokerId, Index, Offset, Term};
@@ -81,6 +84,8 @@ pub struct Leader {
     queues: BTreeMap<u64, Box<Queue>>,
     /// The other listed queues, each with the offset at which it is about to begin.
     unopened: Vec<(QueueOfTopic, Offset)>,
+    /// The id of the listed queue that is an AMQP stream.
+    stream: Option<u64>,
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
     opening: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
@@ -132,6 +137,11 @@ impl Leader {
         self.opening.is_some() || self.sweeps.is_redriving()
     }
 
+    /// True if the queue with this id is an AMQP stream, whose consumers read the log and settle nothing.
+    pub fn is_stream(&self, queue: u64) -> bool {
+        self.stream == Some(queue)
+    }
+
     /// Whether the leader has looked at this state of the topic.
     pub fn has_followed(&self, topic: Listing<'_>) -> bool {
         self.listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, topic.queues))
@@ -143,7 +153,7 @@ impl Leader {
             return Alarm::NOW;
         }
         let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
-        self.queues.values().map(|queue| queue.alarm()).fold(summaries, Alarm::earlier)
+        self.queues.values().map(|queue| turns::alarm(queue)).fold(summaries, Alarm::earlier)
     }
 
     /// Takes the outcome of a scan, for the next run.
@@ -268,7 +278,7 @@ impl Leader {
             } else {
                 Vec::new()
             };
-            queue.run(context);
+            turns::run(queue, context);
             finished.extend(self.sweeps.advance(queue, context));
             answers.extend(finished.into_iter().map(|(id, reply)| Answer {
                 id,
@@ -298,6 +308,7 @@ impl Leader {
             return;
         }
         self.listed = Some(Arc::clone(topic.queues));
+        self.stream = stream_of(topic, context);
         let opened_here = BTreeSet::from_iter(self.unopened.drain(..).map(|(listed, _)| listed.id));
         let listed_ids = BTreeSet::from_iter(topic.queues.iter().map(|listed| listed.id));
         let is_listed = |id: &u64| listed_ids.contains(id);
@@ -446,6 +457,13 @@ fn unlisted(queue: u64, topic: Listing<'_>, context: &TurnContext<'_>) -> Error 
         return Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
     }
     Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
+}
+
+/// The id of the topic's queue that is an AMQP stream.
+fn stream_of(listing: Listing<'_>, context: &TurnContext<'_>) -> Option<u64> {
+    let topic = context.image.topic(listing.name)?;
+    let declared = context.image.declared_queue(topic)?;
+    declared.is_stream().then(|| topic.queues[DeclaredQueue::GROUP].id)
 }
 
 /// Keeps a new queue from delivering the records before its start that were carried forward for other queues.

@@ -12,7 +12,8 @@
 //! and changes by *commands* in the partition's log. Locks are only in the leader's memory, unless a pull asks to keep them.
 //!
 //! - `backlog` and `state` are what every replica keeps, and `command` is how the leader changes that.
-//! - `leader` has the rules. `leader/pulls` delivers, `leader/acks` settles, and `leader/leases` follows consumers and sessions.
+//! - `leader` has the rules. `leader/pulls` and `leader/deliveries` deliver, `leader/acks` settles, and `leader/leases` follows
+//!   consumers and sessions.
 //! - `failures` decides when a record is given up, and `isolation` separates poison records from others.
 //! - Both shells read records ahead of their delivery by `scan`.
 //!

@@ -362,9 +362,20 @@ impl QueueState {
         self.backlogs.keys().copied()
     }
 
+    /// How many queues are open.
+    pub fn queues_count(&self) -> usize {
+        self.backlogs.len()
+    }
+
     /// Whether the queue with this id is open.
     pub fn is_open(&self, queue: u64) -> bool {
         self.backlogs.contains_key(&queue)
+    }
+
+    /// True if this queue is open and has yet to process the record. A record that was appended again keeps its first offset.
+    pub fn is_unfinished(&self, queue: u64, offset: Offset) -> bool {
+        let status = self.backlogs.get(&queue).and_then(|backlog| backlog.status(offset));
+        status.is_some_and(|status| status.death.is_none())
     }
 
     /// Whether the log has records that a queue has discarded at its delivery limit, and that a redrive brings back.

@@ -44,7 +44,9 @@ pub(crate) struct Queues {
     unsaved_bytes: usize,
     /// The largest size of the state since then.
     unsaved_peak_bytes: usize,
-    /// The last entry that this snapshot covers.
+    /// How many bytes of control entries have changed the state since it was measured for that peak.
+    unmeasured_bytes: usize,
+    /// The last entry that the last snapshot covers.
     saved_index: Index,
     leader: Option<Box<Leader>>,
     /// The number of the newest lock. It outlives the leader, which may begin again in one term.
@@ -135,8 +137,9 @@ impl Queues {
     /// A snapshot stalls its shard, so entries that have only built the state up do not cause one: they take no longer to recover
     /// than the snapshot would. A state that is shrinking, as in a redrive, is saved when little of it is left.
     pub(crate) fn unsaved_and_tolerated_bytes(&self) -> (usize, usize) {
-        let size_bytes = self.unsaved_peak_bytes.min(SHRINKAGE_FACTOR * self.size_bytes());
-        (self.unsaved_bytes, REPLAY_FACTOR * size_bytes.max(self.size_bytes()))
+        let size_bytes = self.size_bytes();
+        let peak_bytes = self.unsaved_peak_bytes.clamp(size_bytes, SHRINKAGE_FACTOR * size_bytes);
+        (self.unsaved_bytes, REPLAY_FACTOR * peak_bytes)
     }
 
     fn size_bytes(&self) -> usize {
@@ -158,12 +161,22 @@ impl Queues {
             || !commands.commands.is_empty()
             || transitions.values().any(|changed| !changed.is_empty())
         {
-            self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
-            self.unsaved_peak_bytes = self.unsaved_peak_bytes.max(self.size_bytes());
+            self.count_unsaved(control.map_or(1, |(_, size_bytes)| size_bytes));
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {
             leader.applied(&self.state, meta.index, commands, &transitions);
             self.needs_run = true;
+        }
+    }
+
+    /// Counts an entry that has changed the state. Measuring the state visits every queue, so it waits for one byte of entries
+    /// for each. An ack in one of many queues would otherwise cost as much as an ack in all.
+    fn count_unsaved(&mut self, entry_bytes: usize) {
+        self.unsaved_bytes += entry_bytes;
+        self.unmeasured_bytes += entry_bytes;
+        if self.unmeasured_bytes >= self.state.queues_count() {
+            self.unmeasured_bytes = 0;
+            self.unsaved_peak_bytes = self.unsaved_peak_bytes.max(self.size_bytes());
         }
     }
 
@@ -360,6 +373,18 @@ impl Queues {
             return Err(Error::Overloaded { problem, retry_after_ms: UNKNOWN_ROOM_RETRY_MS });
         }
         Err(Error::QueueFull { group: group.to_owned(), room })
+    }
+
+    /// True if any queue of the topic has yet to process the committed record that was first appended at this offset.
+    /// Streams do not count, because they never settle a record. The replica must be serving.
+    pub(crate) fn is_unfinished(&self, offset: Offset, topic: &TopicState) -> bool {
+        let is_stream = |id| self.leader.as_ref().is_some_and(|leader| leader.is_stream(id));
+        let mut settling = topic.queues.iter().filter(|queue| !is_stream(queue.id));
+        // A queue's id is above the revisions of all images that are older than the queue, so the metadata lacks these queues.
+        let mut newer = self.state.queue_ids().filter(|id| *id > topic.revision.0);
+
+        settling.any(|queue| !self.state.is_open(queue.id) || self.state.is_unfinished(queue.id, offset))
+            || newer.any(|id| self.state.is_unfinished(id, offset))
     }
 
     /// The control entry that announces a batch with copies of these records, by ascending offset.

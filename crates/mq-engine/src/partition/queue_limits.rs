@@ -24,7 +24,7 @@ const BACKLOG_BYTES_MIN: usize = 2 << 10;
 
 pub(super) fn queue_state_bytes(state: &QueueState, leader: Option<&Leader>) -> StateBytes {
     let mut bytes = StateBytes::default();
-    let queues_count = state.queue_ids().count();
+    let queues_count = state.queues_count();
     bytes[StateKind::Partitions] = queues_count * QUEUE_BYTES;
     // Every queue counts for something, since the engine finds the partitions with queues by this number.
     bytes[StateKind::Backlogs] = queues_count

@@ -1,5 +1,8 @@
 //! Rates such as `100/1m`.
 
+/// The intervals of a rate are in ns, because they can be far shorter than a millisecond.
+pub const NS_PER_MS: u64 = 1_000_000;
+
 const UNITS_MS: [(char, u64); 4] = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1_000)];
 const PERIOD_MS_MAX: u64 = 31 * 86_400_000;
 
@@ -26,7 +29,7 @@ impl Rate {
 
     /// The time between two deliveries in ns, if each may be up to `slack_ms` late and no period may have too many even so.
     pub fn interval_ns(self, slack_ms: u64) -> u64 {
-        ((self.period_ms + slack_ms) * 1_000_000).div_ceil(self.count.into())
+        ((self.period_ms + slack_ms) * NS_PER_MS).div_ceil(self.count.into())
     }
 }
 

@@ -134,9 +134,11 @@ impl KeyOrder {
         self.advancing.extend(self.surplus.first_of(key).map(|first| (first, key)));
     }
 
+    /// Lists a key of a fair queue while it is open. A closed key would count as available until it came first.
     fn list(&mut self, key: u64) {
-        if let Some(fair) = &mut self.fair {
-            fair.list(key, Some(self.taken.get(&key).copied().unwrap_or(0)));
+        if self.fair.is_some() {
+            let running_count = self.is_open(key).then(|| self.taken.get(&key).copied().unwrap_or(0));
+            self.fair.iter_mut().for_each(|fair| fair.list(key, running_count));
         }
     }
 

@@ -2,12 +2,11 @@
 //! about to end. The rests are logged before their records are handed out (`key_rests`).
 
 use crate::key_rests::RestingKeys;
-use mq_model::config::Rate;
+use mq_model::config::{NS_PER_MS, Rate};
 use mq_model::queues::KeyRest;
 use mq_types::planted;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NS_PER_MS: u64 = 1_000_000;
 /// A key is served this long before its rest ends, in ms, because the next tick may be that far away.
 const EARLINESS_MS: u64 = 100;
 

@@ -5,12 +5,12 @@
 //! interval between permits allows for both, so no period has more deliveries than the rate and the burst allow. Both times grow
 //! with the borrower's round trip, so slow disks or distant brokers lower the rate, and do not stop the queue.
 
-use mq_model::config::{Rate, Throttle};
+use mq_model::api::RETRY_SOON_MS;
+use mq_model::config::{NS_PER_MS, Rate, Throttle};
 use mq_model::queues::{Borrow, Loan};
 use mq_types::planted;
 use std::collections::VecDeque;
 
-const NS_PER_MS: i128 = 1_000_000;
 /// The longest that any permit is valid, in ms.
 const VALIDITY_MS_MAX: u64 = 1_000;
 /// Loans are this far apart at high rates, in ms, so that one request brings many permits.
@@ -29,23 +29,34 @@ fn lateness_ms(rate: Rate, round_trip_ms: u64) -> u64 {
     (rate.period_ms / 50).max(round_trip_ms.saturating_mul(2)).min(VALIDITY_MS_MAX)
 }
 
-/// The greatest sum of these two times that any loan has had within the last one or two periods. Every period that contains such a
-/// loan must allow for it.
+/// The bucket's times are signed, because it may be in debt.
+fn ns_of(ms: u64) -> i128 {
+    i128::from(ms) * i128::from(NS_PER_MS)
+}
+
+/// The greatest sum of validity and lateness that any loan has had within the last period. Every period that contains such a loan
+/// must allow for it.
 #[derive(Default)]
 struct Slack {
-    current_ms: u64,
-    previous_ms: u64,
-    current_until_ms: u64,
+    /// The loans whose slack no later one has reached, oldest first. Their slacks differ, so there are at most
+    /// `2 * VALIDITY_MS_MAX`.
+    peaks: VecDeque<Peak>,
+}
+
+struct Peak {
+    slack_ms: u64,
+    lent_at_ms: u64,
 }
 
 impl Slack {
     fn including(&mut self, slack_ms: u64, rate: Rate, now_ms: u64) -> u64 {
-        if self.current_until_ms <= now_ms {
-            self.previous_ms = std::mem::take(&mut self.current_ms);
-            self.current_until_ms = now_ms + rate.period_ms + VALIDITY_MS_MAX;
-        }
-        self.current_ms = self.current_ms.max(slack_ms);
-        self.current_ms.max(self.previous_ms)
+        // The present period counts. That of an earlier rate could keep its slack for a month.
+        let kept_ms = rate.period_ms + VALIDITY_MS_MAX;
+        while self.peaks.pop_front_if(|peak| peak.lent_at_ms + kept_ms <= now_ms).is_some() {}
+        while self.peaks.pop_back_if(|peak| peak.slack_ms <= slack_ms).is_some() {}
+
+        self.peaks.push_back(Peak { slack_ms, lent_at_ms: now_ms });
+        self.peaks[0].slack_ms
     }
 }
 
@@ -72,26 +83,25 @@ impl Lender {
         if planted!("flow_lender_begins_full") {
             return Lender::default();
         }
-        Lender { empty_at_ns: Some(i128::from(now_ms + VALIDITY_MS_MAX) * NS_PER_MS), ..Lender::default() }
+        Lender { empty_at_ns: Some(ns_of(now_ms + VALIDITY_MS_MAX)), ..Lender::default() }
     }
 
     pub(super) fn lend(&mut self, throttle: Throttle, borrow: Borrow, now_ms: u64) -> Loan {
         let Borrow { id, wanted_count, round_trip_ms } = borrow;
         // The borrower's metadata is ahead of this leader's, or behind it.
-        let Some(rate) = throttle.rate else { return Loan { id, count: 0, wait_ms: PATIENCE_MS as u32 } };
+        let Some(rate) = throttle.rate else { return Loan { id, count: 0, wait_ms: RETRY_SOON_MS } };
 
-        let now_ns = i128::from(now_ms) * NS_PER_MS;
+        let now_ns = ns_of(now_ms);
         let lateness_ms = lateness_ms(rate, round_trip_ms);
         let slack_ms = self.slack.including(validity_ms(rate, round_trip_ms) + lateness_ms, rate, now_ms);
         let interval_ns = i128::from(rate.interval_ns(slack_ms));
-        let capacity_ns =
-            i128::from(throttle.burst_count) * interval_ns + i128::from(lateness_ms) * NS_PER_MS;
+        let capacity_ns = i128::from(throttle.burst_count) * interval_ns + ns_of(lateness_ms);
         let saved_ns = self.empty_at_ns.map_or(capacity_ns, |at_ns| capacity_ns.min(now_ns - at_ns));
 
         let place = self.place_of(id.quorum, now_ms);
         let kept_count: u64 = self.line.iter().take(place).map(|borrower| borrower.lot_count).sum();
         let spare_count = ((saved_ns / interval_ns).max(0) as u64).saturating_sub(kept_count);
-        let lot_count = wanted_count.min((i128::from(WAIT_MS_MIN) * NS_PER_MS / interval_ns) as u64).max(1);
+        let lot_count = wanted_count.min((ns_of(WAIT_MS_MIN) / interval_ns) as u64).max(1);
         if spare_count >= lot_count {
             let share = spare_count / (self.line.len() - place) as u64;
             let count = share.min(wanted_count).max(lot_count);
@@ -101,7 +111,7 @@ impl Lender {
         }
 
         let missing_ns = i128::from(kept_count + lot_count) * interval_ns - saved_ns;
-        let wait_ms = (missing_ns / NS_PER_MS + 1).clamp(1, WAIT_MS_MAX.into()) as u64;
+        let wait_ms = (missing_ns / ns_of(1) + 1).clamp(1, WAIT_MS_MAX.into()) as u64;
         self.line[place] =
             Borrower { quorum: id.quorum, lot_count, expected_by_ms: now_ms + wait_ms + PATIENCE_MS };
         Loan { id, count: 0, wait_ms: wait_ms as u32 }

@@ -374,6 +374,13 @@ impl Lookahead {
         self.keys.as_ref().map_or(self.known_count, |keys| self.known_count.min(keys.available_count()))
     }
 
+    /// How many of the oldest records of each window are allowed, up to `count_max` in all.
+    pub(super) fn leading_count(&self, count_max: u64, is_allowed: impl Fn(&Known) -> bool) -> u64 {
+        let leading =
+            self.bands.values().flat_map(|band| band.window.values().take_while(|known| is_allowed(known)));
+        leading.take(count_max as usize).count() as u64
+    }
+
     /// Whether there are records in the window, and each waits for an earlier one with its key.
     pub(super) fn waits_for_keys(&mut self) -> bool {
         if let Some((keys, band)) = self.keys.as_mut().zip(self.bands.get(&0)) {

@@ -2,40 +2,26 @@
 
 use super::context::TurnContext;
 use super::queue::{Queue, ScanPause};
-use mq_model::config::QueueConfig;
 use mq_model::queues::LEASE_MS;
 use mq_types::Offset;
 
 const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
     raise limits.queue_state_bytes_max";
 
+/// Begins a description whose only obstacle is the queue's own flow control. `mq_notation::queue_findings` raises no warning for it.
+const AS_CONFIGURED: &str = "as configured, ";
+
+/// Why ready records are kept from consumers.
+enum Obstacle {
+    /// A pause or a limit of the queue's flow control. That is no matter of health.
+    FlowControl(String),
+    /// Something that an operator may have to resolve.
+    Other(String),
+}
+
 /// What health reports: a limit of the broker, or the reason why a record has long been kept from a worker with room.
 pub(super) fn for_health(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
     limit_reached(queue, context).or_else(|| lasting_obstacle(queue, context))
-}
-
-/// Which of the queue's own flow controls keeps records from its consumers. That is no matter of health.
-fn throttling(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
-    let QueueConfig { throttle, key_limits, .. } = queue.config;
-    if throttle.paused_until_ms == i64::MAX {
-        return Some("the queue is paused; mqctl queue resume ends that".to_owned());
-    }
-    if queue.is_paused(context) {
-        let left_s = (throttle.paused_until_ms - context.now.wall_ms).cast_unsigned().div_ceil(1_000);
-        return Some(format!("the queue is paused for another {left_s} s; mqctl queue resume ends that"));
-    }
-    if !has_ready(queue, context) || !has_room(queue) {
-        return None;
-    }
-
-    let locks = key_limits.locks_max.map(|max| format!("key.locks.max={max}"));
-    let limits =
-        Vec::from_iter(locks.into_iter().chain(key_limits.rate.map(|rate| format!("key.rate.max={rate}"))));
-    if !limits.is_empty() && queue.lookahead.waits_for_keys() {
-        return Some(format!("each record waits for the limit of its key ({})", limits.join(", ")));
-    }
-    let rate = throttle.rate.filter(|_| queue.lookahead.available_count() > 0)?;
-    Some(format!("the queue delivers no faster than rate.max={rate}"))
 }
 
 fn lasting_obstacle(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
@@ -47,13 +33,15 @@ fn lasting_obstacle(queue: &mut Queue, context: &TurnContext<'_>) -> Option<Stri
 
     let backlog = context.backlog(queue.id);
     let is_delayed = queue.lookahead.waits_for_keys() && queue.lookahead.waits_for_parked(backlog);
-    let is_intended = is_delayed || throttling(queue, context).is_some();
     let ready = queue.lookahead.oldest().map(|head| head.offset).min().unwrap_or(backlog.first());
     let conflict =
         "records are kept for a consumer with a different filter; give all consumers the same filter";
     let found = orphaned(queue)
         .or_else(|| has_filter_conflict.then(|| (backlog.first(), conflict.to_owned())))
-        .or_else(|| if is_intended { None } else { Some((ready, withholding(queue, context)?)) });
+        .or_else(|| match withholding(queue, context)? {
+            Obstacle::Other(obstacle) if !is_delayed => Some((ready, obstacle)),
+            Obstacle::Other(_) | Obstacle::FlowControl(_) => None,
+        });
     let Some((offset, obstacle)) = found else {
         queue.waiting.stop();
         return None;
@@ -66,11 +54,17 @@ pub(super) fn for_description(queue: &mut Queue, context: &TurnContext<'_>) -> O
     if queue.commits_when_due {
         return limit_reached(queue, context);
     }
-    let ready = throttling(queue, context)
-        .or_else(|| withholding(queue, context))
-        .or_else(|| lack_of_room(queue, context).map(str::to_owned));
+    let isolating = isolating(queue);
+    let detached = detached(queue);
     let orphaned = orphaned(queue).map(|(_, obstacle)| obstacle);
-    let all = Vec::from_iter([isolating(queue), ready, detached(queue), orphaned].into_iter().flatten());
+    let has_no_other = isolating.is_none() && detached.is_none() && orphaned.is_none();
+
+    let ready = match withholding(queue, context) {
+        Some(Obstacle::FlowControl(limit)) if has_no_other => Some(format!("{AS_CONFIGURED}{limit}")),
+        Some(Obstacle::FlowControl(obstacle) | Obstacle::Other(obstacle)) => Some(obstacle),
+        None => lack_of_room(queue, context).map(str::to_owned),
+    };
+    let all = Vec::from_iter([isolating, ready, detached, orphaned].into_iter().flatten());
     (!all.is_empty()).then(|| all.join("; also, "))
 }
 
@@ -114,10 +108,27 @@ fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
 }
 
 /// Why the leader keeps ready records from consumers that ask for them.
-fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
+fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<Obstacle> {
+    if queue.is_paused(context) {
+        return Some(Obstacle::FlowControl(pause(queue, context)));
+    }
     if !has_ready(queue, context) {
         return None;
     }
+    blocking(queue, context).map(Obstacle::Other).or_else(|| awaited_turn(queue, context))
+}
+
+fn pause(queue: &Queue, context: &TurnContext<'_>) -> String {
+    let until_ms = queue.config.throttle.paused_until_ms;
+    if until_ms == i64::MAX {
+        return "the queue is paused; mqctl queue resume ends that".to_owned();
+    }
+    let left_s = (until_ms - context.now.wall_ms).cast_unsigned().div_ceil(1_000);
+    format!("the queue is paused for another {left_s} s; mqctl queue resume ends that")
+}
+
+/// What blocks deliveries whatever the consumers' room and the queue's rates are.
+fn blocking(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
     let backlog = context.backlog(queue.id);
     Some(if queue.has_too_many_dead(backlog) {
         "it has reached its limit of dead letters (dead.max); redrive or purge them".to_owned()
@@ -136,16 +147,33 @@ fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
             .to_owned()
     } else if let Some(ScanPause { problem, .. }) = &queue.scan_pause {
         format!("it cannot continue at {problem}; if this persists, cancel this record")
-    } else if !has_room(queue) {
+    } else {
         return None;
-    } else if context.now_ms() < queue.grace_ends_ms {
+    })
+}
+
+/// What a consumer with room waits for in a queue that is not blocked.
+fn awaited_turn(queue: &mut Queue, context: &TurnContext<'_>) -> Option<Obstacle> {
+    if !has_room(queue) {
+        return None;
+    }
+
+    let rate = if queue.lookahead.available_count() > 0 { queue.config.throttle.rate } else { None };
+    // A single consumer that has credit waits for the rate too, and holds up nobody.
+    let waits_for_single = queue.config.has_single_consumer
+        && !queue.consumers.all.is_empty()
+        && (rate.is_none() || queue.consumer_credit(context.now_ms()) == 0);
+
+    Some(Obstacle::Other(if context.now_ms() < queue.grace_ends_ms {
         "the partition has a new leader, which briefly waits for consumers to report their locks".to_owned()
     } else if queue.lookahead.waits_for_keys() {
-        "each record waits for an earlier one with its key (key.order)".to_owned()
-    } else if queue.config.has_single_consumer && !queue.consumers.all.is_empty() {
+        return Some(rule_for_keys(queue));
+    } else if waits_for_single {
         "only one consumer gets records (single.consumer), and it is at its prefetch limit or is being replaced".to_owned()
     } else if queue.consumers.has_credit_above(queue.pulls.iter().next().map_or(0, |first| first.priority)) {
         "they are reserved for a consumer of higher priority, which has room but is reading slowly".to_owned()
+    } else if let Some(rate) = rate {
+        return Some(Obstacle::FlowControl(format!("the queue delivers no faster than rate.max={rate}")));
     } else if queue.scans_count > 0 && !queue.pulls.is_empty() {
         format!(
             "the leader is reading the records from offset {} on; if this persists, check its disk and object store",
@@ -153,7 +181,18 @@ fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
         )
     } else {
         return None;
-    })
+    }))
+}
+
+/// The rule for which records wait when no key is open.
+fn rule_for_keys(queue: &Queue) -> Obstacle {
+    let locks = queue.config.key_limits.locks_max.map(|max| format!("key.locks.max={max}"));
+    let rate = queue.config.key_limits.rate.map(|rate| format!("key.rate.max={rate}"));
+    let limits = Vec::from_iter(locks.into_iter().chain(rate));
+    if limits.is_empty() {
+        return Obstacle::Other("each record waits for an earlier one with its key (key.order)".to_owned());
+    }
+    Obstacle::FlowControl(format!("each record waits for the limit of its key ({})", limits.join(", ")))
 }
 
 fn lack_of_room(queue: &Queue, context: &TurnContext<'_>) -> Option<&'static str> {

@@ -1,26 +1,19 @@
-//! Pulls: who waits for records, and who gets which.
-//!
-//! No record is delivered before a *delivery bound* above it is committed. So the next leader knows which records may have been
-//! delivered, although most locks are not logged.
+//! Pulls: who waits for records, and how many each gets.
 
-use super::consumers::{Consumer, CreditAbove, Identity, Receivers};
+use super::consumers::{CreditAbove, Receivers};
 use super::context::{PREPARATION_MS_MAX, TurnContext};
 use super::credit::Moment;
+use super::deliveries::{deliver, deliverable_count, raise_delivery_bound};
 use super::leases;
-use super::limits::Later;
-use super::lookahead::{Head, Known};
 use super::queue::Queue;
-use super::taken::{Hold, Lock, Owner};
 use super::waiting_pulls::{Rank, WaitingPull};
 use crate::backlog::QueueBacklog;
-use crate::failures::{further_attempt, is_final_delivery};
-use crate::isolation::may_share_batch;
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Borrow, Change, ConsumerId, Delivery, IDLE_WAIT_MS_MAX, Loan, PULL_WAIT_MS_MAX, PrefetchChange, Presence,
-    Pull, Pulled, Reply, Role, Token,
+    Borrow, ConsumerId, IDLE_WAIT_MS_MAX, Loan, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled,
+    Reply, Role,
 };
-use mq_types::{BrokerId, Index, Offset};
+use mq_types::{BrokerId, Index};
 
 /// How many pulls without a consumer may wait. Their clients may have gone, so the oldest is answered to make room.
 const WAITING_PULLS_MAX_COUNT: usize = 4_096;
@@ -162,7 +155,7 @@ impl Queue {
     }
 
     /// How many deliveries the pause and the rate of the queue allow now.
-    fn allowed_count(&self, context: &TurnContext<'_>) -> u64 {
+    pub(super) fn allowed_count(&self, context: &TurnContext<'_>) -> u64 {
         match self.config.throttle.rate {
             _ if self.is_paused(context) => 0,
             Some(_) => self.permits.count(context),
@@ -181,18 +174,19 @@ impl Queue {
             && context.now_ms() >= self.grace_ends_ms
             && !self.is_stopped(context)
         {
-            let wanted_count = self.consumer_credit(context.now_ms()).min(self.lookahead.available_count());
+            let credit = self.consumer_credit(context.now_ms());
+            let wanted_count = deliverable_count(self, credit, context);
             self.permits.borrow(self.id, rate, wanted_count, context);
         }
     }
 
     /// Whether there are records, and the lender has yet to say whether they may be delivered.
-    fn awaits_permits(&self, context: &TurnContext<'_>) -> bool {
+    fn awaits_permits(&mut self, context: &TurnContext<'_>) -> bool {
         let is_unanswered = self.allowed_count(context) == 0 && !self.permits.is_deferred();
-        is_unanswered && !self.is_stopped(context) && self.lookahead.available_count() > 0
+        is_unanswered && !self.is_stopped(context) && deliverable_count(self, 1, context) > 0
     }
 
-    fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
+    pub(super) fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
         let ready_count = self.ready_count(context.backlog(self.id), context.offsets.end);
         // A busy consumer of the last leader may come only with its next sign of life.
         let is_count_known =
@@ -208,7 +202,7 @@ impl Queue {
             return;
         }
         let (backlog, now_ms) = (context.backlog(self.id), context.now_ms());
-        self.raise_delivery_bound(backlog.first(), context);
+        raise_delivery_bound(self, backlog.first(), context);
         // The pull of a single consumer's successor has come before the records were given back.
         let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
         let is_held_back =
@@ -244,7 +238,7 @@ impl Queue {
                     Receivers::Nobody => false,
                 };
                 let has_turn = left > 0 && is_receiver && pull.last_return <= context.applied;
-                let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), context)).flatten();
+                let pulled = has_turn.then(|| deliver(self, &pull, share.min(left), context)).flatten();
                 if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, context)) {
                     let delivered_count = pulled.deliveries.len() as u64;
                     let available_count = left.saturating_sub(delivered_count).min(share);
@@ -293,7 +287,7 @@ impl Queue {
 
     /// The answer to a pull that has got no record; `None`: it waits on.
     fn nothing_if_over(
-        &self,
+        &mut self,
         pull: &WaitingPull,
         is_held_back: bool,
         context: &TurnContext<'_>,
@@ -305,7 +299,7 @@ impl Queue {
     }
 
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.
-    fn is_preparing(&self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
+    fn is_preparing(&mut self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
         let is_unread = self.lookahead.first_unread(None) < pull.arrival_end && self.scan_pause.is_none();
         let is_window_full =
             self.is_read_far_enough && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2;
@@ -318,164 +312,6 @@ impl Queue {
             || self.awaits_counting(pull.arrival_end, context)
             || (context.backlog(self.id).delivery_bound < self.proposed_bound
                 && self.lookahead.known_count > 0)
-    }
-
-    fn awaits_stagger(&mut self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
-        let Some(broker) = pull.broker else { return false };
-        let position = || context.image.brokers.keys().filter(|other| **other < broker).count();
-        self.stagger.take_if(|stagger| stagger.has_ended(position(), context.now_ms()));
-        self.stagger.is_some()
-    }
-
-    /// Locks up to `share` records for a pull. `None`: there is none for it.
-    fn deliver(&mut self, pull: &WaitingPull, share: u64, context: &mut TurnContext<'_>) -> Option<Pulled> {
-        let sorting_from = self.sorting.front().map_or(Offset::MAX, |(_, offset)| *offset);
-        if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
-            return None; // a record of higher priority may be among those that have no level yet
-        }
-        if self.awaits_counting(pull.arrival_end, context) || self.awaits_stagger(pull, context) {
-            return None;
-        }
-        let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));
-        let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
-        let identity = consumer.map(Consumer::identity);
-        let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
-        let locked = |delivery: &Delivery| Lock {
-            size_bytes: delivery.size_bytes,
-            is_suspect: delivery.further_attempt > 0,
-            is_kept: pull.keeps_locks,
-            ..Lock::new(delivery.token, owner, expires_ms)
-        };
-
-        let (mut deliveries, mut total_bytes) = (Vec::new(), 0);
-        let mut later = None;
-        let mut next = Some(self.next_for(pull, identity, &mut later, context)?);
-        while let Some(Head { offset, known, .. }) = next.filter(|head| {
-            let fits =
-                deliveries.is_empty() || total_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
-            fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
-        }) {
-            let mut delivery = self.next_delivery(offset, known, pull, context);
-            if deliveries.first().is_some_and(|first| !may_share_batch(first, &delivery)) {
-                break;
-            }
-            if delivery.further_attempt > 0 {
-                self.suspend_limits(context.now_ms());
-            }
-
-            *context.last_lock = delivery.token.number;
-            delivery.token = context.sign(self.id, delivery.token);
-            self.count_delivery(&delivery, known.key);
-            self.hold(offset, Hold::Locked(locked(&delivery)), context);
-            total_bytes += u64::from(delivery.size_bytes);
-            deliveries.push(delivery);
-            next = self.next_for(pull, identity, &mut later, context);
-        }
-
-        let has_room = pull.records_max == 0 || deliveries.len() < pull.records_max as usize;
-        if let Some(head) = next.filter(|head| has_room && head.known.was_delivered) {
-            self.retries.offer(head.offset, identity, pull.consumer, context.now_ms());
-        }
-
-        if let [only] = deliveries.as_slice()
-            && (only.is_isolated || pull.is_whole_batch)
-        {
-            self.hold(
-                Offset(only.token.offset),
-                Hold::Locked(Lock { is_alone: true, ..locked(only) }),
-                context,
-            );
-        }
-
-        let pulled =
-            Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(context) };
-        if let Some(consumer) = self.consumers.owner_mut(owner) {
-            consumer.last_locks.extend(pulled.deliveries.iter().map(|delivery| delivery.token));
-        }
-        Some(pulled)
-    }
-
-    fn count_delivery(&mut self, delivery: &Delivery, key: u64) {
-        self.credit.use_one();
-        self.permits.use_one();
-        self.lookahead.keys.iter_mut().for_each(|keys| keys.note_delivery(key));
-        self.totals.delivered += 1;
-        if delivery.is_redelivered {
-            self.totals.redelivered += 1;
-            self.retries.forget(Offset(delivery.token.offset).alone());
-        }
-    }
-
-    /// The record to deliver next, unless this pull must leave it to others (`retries`). Only a subscriber does so, because
-    /// other callers would take an empty reply for an empty queue.
-    fn next_for(
-        &mut self,
-        pull: &WaitingPull,
-        identity: Option<Identity>,
-        later: &mut Later,
-        context: &mut TurnContext<'_>,
-    ) -> Option<Head> {
-        let head = self.next_to_deliver(later, context)?;
-        let is_passed_over = head.known.was_delivered
-            && !pull.is_of_holder
-            && identity.is_some_and(|who| {
-                let has_rival = pull.has_local_rival || self.pulls.count_of(pull.priority) > 1;
-                self.retries.passes_over(head.offset, who, has_rival, context.now_ms())
-            });
-        (!is_passed_over).then_some(head)
-    }
-
-    /// The delivery of a record with the next lock, still unsigned.
-    fn next_delivery(
-        &mut self,
-        offset: Offset,
-        known: Known,
-        pull: &WaitingPull,
-        context: &TurnContext<'_>,
-    ) -> Delivery {
-        let status = if known.was_delivered { context.backlog(self.id).status(offset) } else { None };
-        let attempts_max = if self.delivers_check_backs { None } else { self.config.attempts_max };
-
-        let term = context.term.0;
-        let number = *context.last_lock + 1;
-        let delivery = Delivery {
-            token: Token { term, number, offset: offset.0, attempts: known.attempts, secret: 0 },
-            location: context.state.location(offset).0,
-            size_bytes: known.size_bytes,
-            is_redelivered: known.was_delivered || offset < self.inherited_bound,
-            returns_count: status.map_or(0, |status| status.returns_count),
-            further_attempt: status.map_or(0, |status| further_attempt(status, attempts_max)),
-            is_isolated: false,
-        };
-
-        // A final delivery is always alone, as in Kafka, because a client may release a whole batch for one bad record.
-        let is_isolated = pull.consumer.is_none()
-            && (status.is_some_and(|status| is_final_delivery(status, attempts_max))
-                || self.isolation.isolates(&delivery, pull.lock_ms, context.now_ms()));
-        Delivery { is_isolated, ..delivery }
-    }
-
-    /// The record to deliver next. Records before it that should have died before there was credit do so now.
-    fn next_to_deliver(&mut self, later: &mut Later, context: &mut TurnContext<'_>) -> Option<Head> {
-        let backlog = context.backlog(self.id);
-        let takes_new = !self.is_backlog_full(backlog, context);
-        while context.locks_left > 0 && !self.is_at_lock_limit() && self.allowed_count(context) > 0 {
-            let is_allowed = |known: &Known| takes_new || known.was_delivered || known.was_delayed;
-            let head = self.lookahead.head(self.readable_end(context), is_allowed)?;
-            if let Some(cause) = self.missed_death(&head, later, Moment::now(context)) {
-                self.dead_letter(head.offset, cause, "", context);
-            } else {
-                self.raise_delivery_bound(head.offset, context);
-                let is_covered = head.offset < backlog.delivery_bound;
-                return (is_covered || mq_types::planted!("mark_committed_after_delivery")).then_some(head);
-            }
-        }
-        None
-    }
-
-    /// Unread records below this offset hold up the bands of lower priority.
-    fn readable_end(&self, context: &TurnContext<'_>) -> Offset {
-        if self.scan_pause.is_some() { Offset(0) } else { context.offsets.end }
     }
 
     /// Whether failures have filled the backlog, so that records are not tried for the first time.
@@ -491,14 +327,6 @@ impl Queue {
 
     pub(super) fn has_too_many_dead(&self, backlog: &QueueBacklog) -> bool {
         self.config.dead_records_max.is_some_and(|max| backlog.dead_count() >= max)
-    }
-
-    fn raise_delivery_bound(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
-        let ahead = context.limits.delivery_bound_ahead_count;
-        if offset + ahead.div_ceil(2) > self.proposed_bound {
-            self.proposed_bound = offset + ahead;
-            context.commands.add_for_queue(self.id, Change::RaiseDeliveryBound(self.proposed_bound.0));
-        }
     }
 
     /// Takes a consumer's new prefetch. Its waiting pull ends, since that asks for what the old one has allowed.
@@ -538,7 +366,7 @@ impl Queue {
     }
 
     /// The credit of the consumers whose turn it is.
-    fn consumer_credit(&mut self, now_ms: u64) -> u64 {
+    pub(super) fn consumer_credit(&mut self, now_ms: u64) -> u64 {
         match self.receivers(now_ms) {
             Receivers::Nobody => 0,
             Receivers::Only(active) => self.consumers.all[&active].credit(),

@@ -9,10 +9,9 @@ use super::kept_locks::LockKeeper;
 use super::key_handover::KeyHandover;
 use super::key_order::KeyOrder;
 use super::key_rates::KeyRates;
-use super::leases;
 use super::lender::Lender;
 use super::lookahead::{Known, Lookahead};
-use super::parked::{self, Parked};
+use super::parked::Parked;
 use super::permits::Permits;
 use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
@@ -22,7 +21,6 @@ use crate::QueueOfTopic;
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
-use mq_model::Alarm;
 use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
@@ -238,7 +236,7 @@ impl Queue {
     }
 
     /// Forgets all that scans have told.
-    fn rebuild(&mut self, backlog: &QueueBacklog) {
+    pub(super) fn rebuild(&mut self, backlog: &QueueBacklog) {
         let rates = self.lookahead.keys.take().and_then(|keys| keys.rates);
         let keys = self.config.has_key_rules().then(|| KeyOrder::new(&self.config, rates));
         self.lookahead = Lookahead::new(keys, self.has_length_limit());
@@ -432,85 +430,6 @@ impl Queue {
         let death = Death { cause: cause.into(), reason: reason.to_owned(), at_ms };
         self.change(offset, Change::DeadLetter(death), context);
         self.last_death = context.entry;
-    }
-
-    /// When time alone may give the queue something to do.
-    pub(super) fn alarm(&self) -> Alarm {
-        let has_consumers = !self.pulls.is_empty() || !self.consumers.all.is_empty();
-        let is_empty = self.is_read_far_enough
-            && self.lookahead.known_count == 0
-            && self.taken.len() == 0
-            && self.filter.aside.is_empty();
-        let is_in_use = (has_consumers && !is_empty) || self.credit.expects_callers();
-        let has_work =
-            self.scan_pause.is_some() || self.lookahead.has_woken() || !self.keeper.changed.is_empty();
-        if is_in_use || has_work {
-            return Alarm::NOW;
-        }
-        let wish_ends_ms = self.filter.wishes.next_expiry_ms();
-        let timeouts = [
-            self.pulls.next_deadline_ms(),
-            self.consumers.next_lease_end_ms(),
-            self.drops_from_ms,
-            self.abandoned_at_ms(),
-            self.taken.next_expiry_ms,
-            wish_ends_ms,
-            self.limits_suspended_ms.as_ref().map(|suspended_ms| suspended_ms.end),
-            self.waiting.alarm_ms(),
-        ];
-        let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
-        Alarm {
-            monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
-            wall_ms: expiries
-                .chain(self.parked.next_due_ms())
-                .chain([self.handover.cleanup_ms])
-                .min()
-                .unwrap_or(i64::MAX),
-        }
-    }
-
-    /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.
-    pub(super) fn run(&mut self, context: &mut TurnContext<'_>) {
-        let now_ms = context.now_ms();
-        if self.filter.expire_wishes(now_ms) {
-            self.rebuild(context.backlog(self.id));
-        }
-        // New pulls are refused after a hand-over, and an idle one would still get records that the standby delivers too.
-        if context.image.catalog.hand_over.is_some() {
-            self.end_pulls_of_consumers(context);
-        }
-        self.waiting.expire(now_ms);
-        leases::expire(self, context);
-        self.expire_locks(context);
-        self.keeper.prune_orphans(&self.taken);
-        parked::wake_due(self, context);
-        parked::wake_followers(self, context);
-        if self.consumers.subscribers_count > 0 {
-            self.used_at_ms = now_ms;
-            if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
-                context.commands.add_for_queue(self.id, Change::Subscribe(()));
-            }
-        }
-        while let Some(id) = self.consumers.with_new_losses.pop_first() {
-            self.end_pull(Some(id), context); // its next pull gets the losses
-        }
-        self.lookahead.keys.iter_mut().for_each(|keys| keys.advance(context.steady_ms));
-        self.handover.review_unidentified(&self.taken, &self.lookahead);
-        self.count_credit(context);
-        self.serve_pulls(context);
-        if std::mem::take(&mut self.retries.has_passed_over) {
-            self.serve_pulls(context);
-        }
-        let rates = self.lookahead.keys.as_mut().and_then(|keys| keys.rates.as_mut());
-        self.handover.log_rests(self.id, rates, context);
-        self.count_credit(context);
-        self.borrow_permits(context);
-        self.admit_woken(context);
-        self.expire_and_drop_head(context);
-        self.scan_ahead(context);
-        self.keeper.log(self.id, &self.taken, &self.consumers, context);
-        context.backlog(self.id).assert_counts(Check::ALWAYS);
-        self.assert_counts(Check::ALWAYS);
     }
 
     pub(super) fn assert_counts(&self, check: Check) {

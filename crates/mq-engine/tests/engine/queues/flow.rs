@@ -2,7 +2,7 @@
 
 use super::{DELIVER_AT_HEADER, PLAIN, Queue};
 use mq_model::config::QueueConfig;
-use mq_model::queues::{Cause, Loan, Operation, Pull, Role, Token, Verdict};
+use mq_model::queues::{Borrow, Cause, Loan, Operation, Pull, Role, Token, Verdict};
 use mq_types::batch::NewRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ impl Queue {
     }
 
     /// Carries the leader's request for permits to the lender, and its loan back after this time.
-    fn carry_loan(&mut self, delay_ms: u64) -> Loan {
+    pub(super) fn carry_loan(&mut self, delay_ms: u64) -> Loan {
         self.broker.settle();
         let borrowing = self.broker.borrowings.pop().expect("the leader asks for permits");
         let loan =
@@ -20,6 +20,12 @@ impl Queue {
         self.broker.pass(delay_ms);
         self.call(Operation::Lend(loan)).expect("it leads");
         loan
+    }
+
+    /// Takes all permits that the lender has, as another partition with this round trip would.
+    fn borrow_all(&mut self, round_trip_ms: u64) -> u64 {
+        let borrow = Borrow { wanted_count: u64::MAX, round_trip_ms, ..Borrow::default() };
+        self.call(Operation::Borrow(borrow)).and_then(Loan::try_from).expect("it leads").count
     }
 }
 
@@ -35,7 +41,7 @@ fn a_paused_queue_delivers_nothing_takes_acks_and_applies_its_limits() {
     assert_eq!(queue.ack(Verdict::Accept, &running), 0);
     assert_eq!(queue.got(&mut holder, pull), None);
     assert_eq!(queue.dead(), [(1, Cause::Overflow)]);
-    assert!(queue.summary().obstacle.contains("is paused"));
+    assert!(queue.summary().obstacle.starts_with("as configured, the queue is paused"));
 
     let until_ms = (queue.broker.now.wall_ms + 1_000).to_string();
     queue.configure(&[("paused", "false"), ("paused.until.ms", &until_ms)]);
@@ -59,7 +65,7 @@ fn a_rate_delivers_what_is_lent_and_counts_retries() {
     let pull = queue.wait(&mut holder, Role::Subscriber);
     assert_eq!(queue.carry_loan(0).count, 0);
     assert_eq!(queue.got(&mut holder, pull), None);
-    assert!(queue.summary().obstacle.contains("rate.max=1/1m"));
+    assert_eq!(queue.summary().obstacle, "as configured, the queue delivers no faster than rate.max=1/1m");
 }
 
 #[test]
@@ -74,6 +80,33 @@ fn a_late_loan_is_not_used_and_later_ones_last_longer() {
     }
     assert_eq!(queue.carry_loan(100).count, 1);
     assert_eq!(queue.got(&mut holder, pull), Some(vec![0]));
+}
+
+#[test]
+fn the_full_rate_returns_a_period_after_a_slow_loan_or_a_long_period() {
+    let lent_counts = [("1/31d", 0), ("50/1s", 500)].map(|(first_rate, round_trip_ms)| {
+        let mut queue = Queue::with(&[("rate.max", first_rate), ("rate.burst", "1000")]);
+        queue.borrow_all(round_trip_ms);
+        queue.configure(&[("rate.max", "50/1s")]);
+        queue.broker.pass(2_100);
+        queue.borrow_all(0);
+
+        queue.broker.pass(1_000);
+        queue.borrow_all(0)
+    });
+    assert!(lent_counts.iter().all(|count| (45..=50).contains(count)), "{lent_counts:?}");
+}
+
+#[test]
+fn a_fair_queue_does_not_count_the_records_of_closed_keys_as_available() {
+    for limit in [("key.locks.max", "1"), ("key.rate.max", "1/1m")] {
+        let mut queue = Queue::with(&[("key.fair", "true"), limit]);
+        ["a", "b", "c"].into_iter().for_each(|key| queue.send_keyed(key, 2));
+        assert_eq!(queue.pull(2).len(), 2);
+
+        let watch = queue.ask(Operation::Pull(Pull { wait_ms: 1_000, ..Pull::default() }));
+        assert_eq!(queue.pulled(watch).unwrap().available_count, 1, "{limit:?}");
+    }
 }
 
 #[test]
@@ -178,7 +211,9 @@ fn random_work_finishes_every_job_within_the_limits_of_its_key() {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % bound
         };
-        let (mut keys, mut running, mut done) = (Vec::new(), Vec::<Token>::new(), BTreeSet::new());
+        let mut keys = Vec::new();
+        let mut running: Vec<Token> = Vec::new();
+        let mut done = BTreeSet::new();
         for _ in 0..2_000 {
             if keys.len() < 900 {
                 let new = Vec::from_iter((0..150).map(|_| (below(keys_count) * below(2)).to_string()));
@@ -211,7 +246,9 @@ fn combinations_that_cannot_work_are_refused() {
         let configs = pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         QueueConfig::check(&configs).and(QueueConfig::check_honoured(&configs, &configs))
     };
-    let (fair, locks, rate) = (("key.fair", "true"), ("key.locks.max", "2"), ("key.rate.max", "1/1s"));
+    let fair = ("key.fair", "true");
+    let locks = ("key.locks.max", "2");
+    let rate = ("key.rate.max", "1/1s");
     for of_keys in [fair, locks, rate] {
         assert!(check(&[of_keys, ("priority.max", "3")]).is_err());
         assert_eq!(check(&[of_keys, ("key.order", "true")]).is_ok(), of_keys == rate);

@@ -70,6 +70,38 @@ fn every_wait_is_explained_and_is_reported_after_a_minute() {
 }
 
 #[test]
+fn a_rate_hides_no_other_obstacle() {
+    for reason in ["dead.max", "locks.max", "single.consumer", "higher priority", "mqctl queue release"] {
+        let (mut queue, mut busy) = blocked(reason);
+        queue.configure(&[("rate.max", "1/1h")]);
+        let mut idle = queue.subscribe(3, prefetch(1), 0);
+        queue.starve(64, &mut busy, Some(&mut idle));
+
+        let described = queue.summary().obstacle;
+        assert!(described.contains(reason) && !described.contains("as configured"), "{reason}: {described}");
+        assert!(queue.reported().contains(reason), "{reason}");
+    }
+}
+
+#[test]
+fn a_throttled_queue_is_healthy_while_other_consumers_stand_by() {
+    for (has_single_consumer, priority) in [("true", 0), ("false", 1)] {
+        let mut queue = Queue::with(&[("rate.max", "1/1h"), ("single.consumer", has_single_consumer)]);
+        queue.send(&[PLAIN]);
+        let mut first = queue.subscribe(2, prefetch(1), priority);
+        let mut second = queue.subscribe(3, prefetch(1), 0);
+        for _ in 0..32 {
+            queue.wait(&mut first, Role::Subscriber);
+            queue.wait(&mut second, Role::Subscriber);
+            queue.broker.pass(2_000);
+        }
+
+        assert_eq!(queue.reported(), "");
+        assert!(queue.summary().obstacle.contains("rate.max"));
+    }
+}
+
+#[test]
 fn a_backlog_without_a_worker_that_has_room_is_not_reported() {
     let (mut queue, mut busy) = blocked("locks.max");
     for _ in 0..14 {

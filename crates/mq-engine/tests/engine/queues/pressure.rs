@@ -149,3 +149,25 @@ fn dead_letters_stop_first_deliveries_under_pressure() {
     queue.press(Pressure::NONE);
     assert_eq!(queue.accept_all(), 600 - 2 * rejected_count);
 }
+
+#[test]
+fn a_full_backlog_borrows_permits_only_for_the_records_that_it_may_deliver() {
+    let mut queue = Queue::on_small_broker(&[]);
+    queue.press(Pressure::full(StateKind::Backlogs));
+    queue.send(&[PLAIN; 600]);
+    let running = queue.pull(2);
+    while let tokens @ [_, _] = &queue.pull(2)[..] {
+        queue.ack(Verdict::Accept, &tokens[..1]);
+        queue.ack(Verdict::Reject, &tokens[1..]);
+    }
+
+    queue.configure(&[("rate.max", "100/1s"), ("rate.burst", "100")]);
+    let mut holder = queue.join(1, Role::Subscriber).unwrap();
+    let pull = queue.wait(&mut holder, Role::Subscriber);
+    assert_eq!(queue.broker.borrowings.len(), 0);
+    assert_eq!(queue.pull(1), [], "a pull does not wait for permits that nobody has asked for");
+
+    queue.ack(Verdict::Return, &running);
+    assert_eq!(queue.carry_loan(0).count, 2);
+    assert_eq!(queue.got(&mut holder, pull), Some(vec![0, 1]));
+}
