@@ -384,12 +384,16 @@ impl Replica {
 
     /// Whether no request waits for a reply and no write is in flight.
     pub(crate) fn is_quiet(&self) -> bool {
-        !self.is_busy() && self.core.machine.is_quiet()
+        self.core.machine.is_quiet() && !self.is_writing_or_transferring()
     }
 
     /// Whether the replica is not quiet for another reason than the pulls of idle consumers.
     pub(crate) fn is_busy(&self) -> bool {
-        self.core.machine.is_busy() || !self.core.writes.is_quiet() || !self.succession.is_quiet()
+        self.core.machine.is_busy() || self.is_writing_or_transferring()
+    }
+
+    fn is_writing_or_transferring(&self) -> bool {
+        !self.core.writes.is_quiet() || !self.succession.is_quiet()
     }
 
     /// The command that asks the controller to accept this replica; `None`: the replica is not waiting for that.

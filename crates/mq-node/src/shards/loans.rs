@@ -2,8 +2,9 @@
 
 use crate::forward::{Caller, Router, calls};
 use crate::partition::ResolvedPartition;
+use crate::refusals::jittered;
 use mq_auth::Session;
-use mq_model::api::Error;
+use mq_model::api::{Error, NO_LEADER_RETRY_MS};
 use mq_model::queues::{Loan, Operation};
 use mq_queues::Borrowing;
 use mq_types::QuorumId;
@@ -11,10 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long the lender may take, which is longer than any permit is valid.
+/// How long the lender may take. No permit is valid for longer, so a later loan would be useless.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
-/// When to ask a lender again that has not answered, in ms.
-const RETRY_MS: u32 = 100;
 
 pub(super) async fn borrow(router: Arc<Router>, borrowing: Borrowing) {
     if let Err(error) = try_borrow(&router, borrowing).await {
@@ -35,7 +34,10 @@ async fn try_borrow(router: &Router, Borrowing { queue, request }: Borrowing) ->
     let nothing = Loan { id: request.id, count: 0, wait_ms: 0 };
     let loan = match timeout(ANSWER_TIME_MAX, router.call_leader(&caller, call)).await {
         Ok(Ok(reply)) => reply.try_into()?,
-        Ok(Err(_)) | Err(_) => Loan { wait_ms: RETRY_MS, ..nothing },
+        Ok(Err(_)) | Err(_) => {
+            let pause = jittered(Duration::from_millis(NO_LEADER_RETRY_MS.into()));
+            Loan { wait_ms: pause.as_millis() as u32, ..nothing }
+        }
     };
 
     // The time counts from the lender's answer, not from that of this shard, which may be waiting for its disk.

@@ -192,7 +192,8 @@ impl Shared {
 
     /// `None`: the consumer has this feed already.
     pub(super) fn add_feed(&self, of: QueuePartition) -> Option<Arc<Feed>> {
-        let (key, mut state) = ((of.queue.id, of.partition), self.state.lock());
+        let key = (of.queue.id, of.partition);
+        let mut state = self.state.lock();
         if state.feeds.contains_key(&key) {
             return None;
         }
@@ -208,7 +209,9 @@ impl Shared {
         let before = state.consumer.used_count();
         let result = change(&mut state);
         let after = state.consumer.used_count();
-        if let Some(shared) = state.shared_credit.as_ref().filter(|_| before != after) {
+        if before != after
+            && let Some(shared) = &state.shared_credit
+        {
             shared.change_use(before, after);
         }
         state.count_locks();
