@@ -31,8 +31,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-/// How often a declaration is tried while others create and delete the same queue or topic.
-const DECLARE_ATTEMPTS_MAX_COUNT: usize = 4;
+/// How often a declaration is tried while others create and delete the same queue or topic. Waiting for the owner of an
+/// exclusive queue takes one attempt.
+const DECLARE_ATTEMPTS_MAX_COUNT: usize = 5;
 /// Declaring a queue that exists must work without the controller. The next declaration tries the succession again.
 const SUCCESSION_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(2);
 
@@ -209,10 +210,7 @@ impl VirtualHost {
             if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
         let mut refusal = PRECONDITION_FAILED
             .because(format_args!("{} is being created and deleted", self.named("queue", &name)));
-        if let Some(owner) = self.find(&self.image(), &name).and_then(|found| found.declared.owner) {
-            self.authorize(AmqpAction::Declare, "queue", &name)?;
-            Box::pin(self.exchanges.owners.until_certain(owner)).await;
-        }
+        let mut has_awaited_owner = false;
         for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
             let image = self.image();
             self.authorize(AmqpAction::Declare, "queue", &name)?;
@@ -220,6 +218,10 @@ impl VirtualHost {
             let declared = self.with_default_type(&image, &declared, found.as_ref(), None);
             match found {
                 Some(found) if self.is_orphan(&found) => self.remove(&found.queue).await?,
+                Some(found) if !has_awaited_owner && let Some(owner) = self.other_owner(&found.declared) => {
+                    Box::pin(self.exchanges.owners.until_certain(owner)).await;
+                    has_awaited_owner = true;
+                }
                 Some(found) => {
                     self.check_same(&name, &found.declared, &declared)?;
                     if self.via != Via::Import && found.queue.acting_user().is_some() {
@@ -521,9 +523,19 @@ impl VirtualHost {
         found.declared.owner.is_some_and(|owner| self.exchanges.owners.is_given_up(owner))
     }
 
+    /// The connection that owns an exclusive queue, unless it is this one.
+    fn other_owner(&self, declared: &DeclaredQueue) -> Option<ConsumerId> {
+        declared.owner.filter(|owner| *owner != self.owner)
+    }
+
     /// Checks before the lookup, which tells whether the queue exists, and after it, which may reveal an isolated queue.
     async fn authorized_queue(&self, action: AmqpAction, name: &str) -> Result<Found, Refusal> {
-        let was_known = self.image().topology.queue(&self.name, name).is_some();
+        // Another connection's queue may be replaced while the lookup waits for its owner.
+        let was_known = self
+            .image()
+            .topology
+            .queue(&self.name, name)
+            .is_some_and(|queue| self.other_owner(queue).is_none());
         self.authorize(action, "queue", name)?;
         let found = self.existing_queue(name).await?;
         if !was_known {
@@ -535,12 +547,19 @@ impl VirtualHost {
     /// The queue with this name, unless it belongs to another connection.
     pub(crate) async fn existing_queue(&self, name: &str) -> Result<Found, Refusal> {
         let find = || self.find(&self.image(), name).filter(|found| !self.is_orphan(found));
-        if find().is_none() {
-            self.catch_up().await?;
+        let mut found = find();
+        if let Some(owner) = found.as_ref().and_then(|found| self.other_owner(&found.declared)) {
+            Box::pin(self.exchanges.owners.until_certain(owner)).await;
+            found = find();
         }
-        match find() {
+        if found.is_none() {
+            self.catch_up().await?;
+            found = find();
+        }
+
+        match found {
             None => Err(Refusal::not_found(self.named("queue", name))),
-            Some(found) if found.declared.owner.is_some_and(|owner| owner != self.owner) => {
+            Some(found) if self.other_owner(&found.declared).is_some() => {
                 Err(locked(&self.named("queue", name)))
             }
             Some(found) => Ok(found),
