@@ -46,7 +46,7 @@ const SHARED_BYTES: [&str; 27] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 26] = [
+const BOXED: [&str; 27] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -60,6 +60,7 @@ const BOXED: [&str; 26] = [
     "controller.ArchiveChange.action.add_queue",
     "controller.ArchiveChange.action.step",
     "controller.ClosedTopic.isolated_for",
+    "controller.ClusterCommand.kind.change_schedule",
     "controller.Configure.acting_user",
     "controller.QueueChange.action.declare",
     "controller.Reply.kind.topic",

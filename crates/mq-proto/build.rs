@@ -8,7 +8,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/backup_service.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 14] = [
     "mq/v1/producer_service.proto",
     "mq/v1/queue_service.proto",
     "mq/v1/record.proto",
+    "mq/v1/schedule_service.proto",
     "mq/v1/search_service.proto",
     "mq/v1/stats_service.proto",
     "mq/v1/transaction_service.proto",

@@ -264,7 +264,7 @@ impl<'a> Attempt<'a> {
             {
                 match polled {
                     Polled::Done => {}
-                    Polled::Saved(saved) => drop(partitions.insert(quorum, saved)),
+                    Polled::Saved(saved) => drop(partitions.insert(quorum, *saved)),
                     Polled::Waiting { size_bytes } => {
                         waiting_bytes += size_bytes;
                         quorums.push(quorum);

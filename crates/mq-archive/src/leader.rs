@@ -25,7 +25,7 @@ pub(crate) struct Leader<'a> {
 pub(crate) enum Polled {
     /// There is nothing to wait for or to save: the leader has caught up, or the topic is purged.
     Done,
-    Saved(SavedPartition),
+    Saved(Box<SavedPartition>),
     Waiting {
         size_bytes: u64,
     },
@@ -79,7 +79,7 @@ impl Leader<'_> {
         match self.ask(request).await? {
             None | Some(Reply::Done(())) => Ok(Polled::Done),
             Some(Reply::Saved(saved)) => {
-                Ok(Polled::Saved(SavedPartition { quorum: self.quorum.0, ..*saved }))
+                Ok(Polled::Saved(Box::new(SavedPartition { quorum: self.quorum.0, ..*saved })))
             }
             Some(Reply::Waiting(size_bytes)) => Ok(Polled::Waiting { size_bytes }),
             Some(Reply::ListLost(())) => Ok(Polled::ListLost),

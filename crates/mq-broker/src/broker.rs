@@ -75,6 +75,7 @@ pub(crate) struct Parts {
     pub(crate) refused_clients: crate::clients::refused_clients::RefusedClients,
     pub(crate) recent_cuts: crate::diagnosis::recent_cuts::RecentCuts,
     pub(crate) resume_points: crate::search::ResumePoints,
+    pub(crate) schedule_refusals: Arc<crate::schedules::Refusals>,
     pub(crate) startup_finding: std::sync::OnceLock<Finding>,
 }
 

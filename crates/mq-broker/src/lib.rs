@@ -26,6 +26,7 @@ mod queue_headers;
 mod queueing;
 pub mod reader;
 pub mod responses;
+pub mod schedules;
 pub mod search;
 mod session;
 mod shutdown;
@@ -81,8 +82,9 @@ pub use session::{
     DiskUse, Enlisted, Fencing, FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle,
     Held, KafkaAcls, KeyedCalls, KeyedOutcomes, LostStore, OperationCalls, PartitionDiskUse, Permissions,
     ProducerGroups, PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition,
-    RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName,
-    ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples, ScheduleCalls, ScheduleSet,
+    ScheduleState, SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls,
+    VisibleSchedule, Watcher,
 };
 pub use weak_list::WeakList;
 

@@ -12,6 +12,7 @@ use crate::figures::history::History;
 use crate::figures::metrics::{BrokerMetrics, Measured};
 use crate::health_watch::watch_health;
 use crate::queueing::{Maintenance, Queues};
+use crate::schedules::fire_schedules;
 use crate::session::BrokerSession;
 use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
@@ -114,6 +115,7 @@ async fn start(
         watched_limits: Default::default(),
         refused_clients: Default::default(),
         resume_points: Default::default(),
+        schedule_refusals: Arc::default(),
         startup_finding: Default::default(),
         recent_cuts: crate::diagnosis::recent_cuts::RecentCuts::new(&starting.node.images.current()),
     });
@@ -158,4 +160,6 @@ fn start_tasks(options: &Options, parts: &Parts) {
     let cleaning = answer_cleanups(Arc::clone(&parts.node), Arc::clone(&parts.coordinators));
     tokio::spawn(stopping().run_until_cancelled_owned(cleaning));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));
+    let firing = fire_schedules(Arc::clone(&parts.node), Arc::clone(&parts.schedule_refusals));
+    tokio::spawn(stopping().run_until_cancelled_owned(firing));
 }

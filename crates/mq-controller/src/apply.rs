@@ -15,6 +15,7 @@ pub(crate) mod queues;
 mod recovery;
 mod replicas;
 pub(crate) mod restore;
+pub(crate) mod schedules;
 mod standby;
 pub(crate) mod topics;
 
@@ -38,6 +39,7 @@ use replicas::{
     accept_replica, announce_leader, members_removed, reassign_partition, replace_replica, replica_deleted,
     replica_healed, replica_health_changed, start_moves,
 };
+use schedules::change_schedule;
 use topics::{
     add_partitions, alter_configs, create_coordinators, create_topic, delete_topic, purge_topic,
     restart_trash_grace, restore_topic,
@@ -112,14 +114,14 @@ pub fn apply(image: &mut Image, command: &Command, index: Index, at_ms: i64) -> 
 
 /// Whether the last backup of a hand-over would lack this change. New names of topics are refused where they are checked.
 fn changes_what_backups_have(command: &Command) -> bool {
-    use ClusterCommand::{ChangeAccess, ChangeQueues, ConfigureBroker};
+    use ClusterCommand::{ChangeAccess, ChangeQueues, ChangeSchedule, ConfigureBroker};
     matches!(
         command,
         Command::AlterTopicConfigs { .. }
             | Command::AddPartitions { .. }
             | Command::DeleteTopic { .. }
             | Command::PurgeTopic { in_trash_since_ms: None, .. }
-            | Command::Cluster(ChangeAccess(_) | ChangeQueues(_) | ConfigureBroker(_))
+            | Command::Cluster(ChangeAccess(_) | ChangeQueues(_) | ChangeSchedule(_) | ConfigureBroker(_))
     )
 }
 
@@ -151,6 +153,7 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
         ClusterCommand::RaiseLevel { level } => raise_level(image, *level),
         ClusterCommand::ChangeArchive(change) => change_archive(image, change, at_ms),
         ClusterCommand::ChangeQueues(change) => change_queues(image, change),
+        ClusterCommand::ChangeSchedule(change) => change_schedule(image, change, at_ms),
         ClusterCommand::ConfigureBroker(change) => configure_broker(image, change),
         ClusterCommand::RecoverPartition(command) => recover_partition(image, command),
         ClusterCommand::RecordCuts(cuts) => {
@@ -168,6 +171,7 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
             image.access = access.into();
             if let Change::DeleteUser(name) = change {
                 mark_acting_user_deleted(image, name);
+                schedules::mark_user_deleted(image, name);
             }
             Ok(Reply::Done)
         }

@@ -6,6 +6,7 @@ mod wire;
 use mq_model::access;
 use mq_model::controller::{ArchiveChange, QueueChange};
 use mq_model::image::{BrokerConfigs, BrokerInfo, Cut, Drain, ReportedHealth};
+use mq_model::schedules::ScheduleChange;
 use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::BTreeMap;
 
@@ -236,6 +237,8 @@ pub enum ClusterCommand {
     ChangeAccess(access::Change),
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(QueueChange),
+    /// Set, pause or delete a recurring schedule.
+    ChangeSchedule(Box<ScheduleChange>),
     /// Change the catalog, or take a step of a restore.
     ChangeArchive(ArchiveChange),
     /// Change the configs that Kafka's tools have set on a broker.

@@ -29,6 +29,8 @@ pub struct Options {
     pub queue_partitions_max: u32,
     /// How large AMQP's topology may grow, in bytes.
     pub topology_bytes_max: usize,
+    /// How much all recurring schedules may count for, in bytes. It does not follow the memory limit.
+    pub schedules_bytes_max: usize,
     /// How many virtual hosts a cluster may have.
     pub hosts_max: usize,
     /// How many policies all virtual hosts may have together. Every broker keeps their patterns compiled.
@@ -55,6 +57,7 @@ impl Default for Options {
             partitions_per_cluster_max: 100_000,
             queue_partitions_max: u32::MAX,
             topology_bytes_max: 8 << 20,
+            schedules_bytes_max: 8 << 20,
             hosts_max: 10_000,
             policies_max: 10_000,
             configured_groups_max: 10_000,

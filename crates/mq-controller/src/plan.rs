@@ -10,6 +10,7 @@ mod configs;
 pub mod hosts;
 mod partition_count;
 pub(crate) mod queues;
+mod schedules;
 
 use super::rejection::{fewer_partitions, not_in_trash};
 use super::{ClusterCommand, Command, LeaderView, Options, PlannedMove, place_replicas, shares};
@@ -118,6 +119,10 @@ fn plan_request(
         Request::ChangeQueues(change) => {
             propose(ClusterCommand::ChangeQueues(plan_queue_change(change, image, view, options)?))
         }
+        Request::ChangeSchedule { change, .. } if schedules::check_change(&change, image, options)? => {
+            propose(ClusterCommand::ChangeSchedule(change))
+        }
+        Request::ChangeSchedule { .. } => Plan::Reply(Reply::Done),
         Request::ConfigureBroker { change, .. } => {
             check_broker_configs(&change, image, options)?;
             propose(ClusterCommand::ConfigureBroker(change))

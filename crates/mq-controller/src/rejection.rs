@@ -18,6 +18,9 @@ pub enum Rejection {
     /// A change that concerns the archive is refused.
     #[error(transparent)]
     Archive(api::Error),
+    /// A change of a schedule is refused.
+    #[error(transparent)]
+    Schedule(api::Error),
     /// The virtual host was deleted, or never created.
     #[error("there is no virtual host {host:?}")]
     UnknownHost {
@@ -215,7 +218,7 @@ const REASSIGNMENT_RETRY_MS: u32 = 1_000;
 impl From<Rejection> for api::Error {
     fn from(rejection: Rejection) -> api::Error {
         match rejection {
-            Rejection::Access(error) | Rejection::Archive(error) => error,
+            Rejection::Access(error) | Rejection::Archive(error) | Rejection::Schedule(error) => error,
             Rejection::UnknownHost { .. } => invalid("virtual_host", rejection),
             Rejection::UnknownTopic { topic_id } => api::Error::UnknownTopic { topic: topic_id.to_string() },
             Rejection::InTrash { name, .. } => api::Error::UnknownTopic { topic: name },

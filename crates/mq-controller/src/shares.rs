@@ -6,6 +6,7 @@ use super::{ClusterCommand, Command, LeaderView, Options};
 use mq_model::api::{Error, RETRY_SOON_MS, invalid};
 use mq_model::controller::QueueAction;
 use mq_model::image::{Host, Image, QUEUES_PER_TOPIC_MAX_COUNT};
+use mq_model::schedules::ScheduleAction;
 use mq_model::shares::{Warning, is_near, room};
 use mq_types::TopicId;
 use prost::Message;
@@ -17,6 +18,7 @@ enum Limit {
     Partitions,
     TopologyBytes,
     GroupConfigs,
+    ScheduleBytes,
     QueuesOf(TopicId),
 }
 
@@ -36,6 +38,7 @@ impl Limit {
             Limit::Partitions => options.partitions_per_cluster_max as usize,
             Limit::TopologyBytes => options.topology_bytes_max,
             Limit::GroupConfigs => options.configured_groups_max,
+            Limit::ScheduleBytes => options.schedules_bytes_max,
             Limit::QueuesOf(_) => QUEUES_PER_TOPIC_MAX_COUNT,
         }
     }
@@ -45,6 +48,7 @@ impl Limit {
             Limit::Partitions => image.partition_count(),
             Limit::TopologyBytes => image.topology.size_bytes(),
             Limit::GroupConfigs => image.group_configs.len(),
+            Limit::ScheduleBytes => image.schedules.counted_bytes(),
             Limit::QueuesOf(id) => image.topics.get(&id).map_or(0, |topic| topic.queues.len()),
         }
     }
@@ -56,6 +60,10 @@ impl Limit {
             }
             Limit::TopologyBytes => totals(image.topology.hosts.values().flat_map(Host::charges)),
             Limit::GroupConfigs => totals(image.group_configs.values().map(|it| (it.charged_to.as_str(), 1))),
+            Limit::ScheduleBytes => totals(image.schedules.values().map(|it| {
+                let user = it.acting_user.as_ref().map_or("", |user| user.name.as_str());
+                (user, it.definition.counted_bytes())
+            })),
             Limit::QueuesOf(id) => {
                 let queues = image.topics.get(&id).into_iter().flat_map(|topic| topic.queues.values());
                 totals(queues.map(|queue| (queue.charged_to.as_str(), 1)))
@@ -69,6 +77,7 @@ impl Limit {
             Limit::Partitions => "partition_count",
             Limit::TopologyBytes => "arguments",
             Limit::GroupConfigs => "set",
+            Limit::ScheduleBytes => "schedule",
             Limit::QueuesOf(_) => "group",
         }
     }
@@ -78,6 +87,7 @@ impl Limit {
             Limit::Partitions => "partitions",
             Limit::TopologyBytes => "bytes of exchanges, queues and bindings",
             Limit::GroupConfigs => "groups with configs",
+            Limit::ScheduleBytes => "bytes of schedules",
             Limit::QueuesOf(_) => "queues of the topic",
         }
     }
@@ -92,6 +102,7 @@ impl Limit {
                 "delete unused queues and exchanges (`mqctl queue list`, `mqctl exchange list`)"
             }
             Limit::GroupConfigs => "delete the configs of unused groups",
+            Limit::ScheduleBytes => "delete unused schedules with `mqctl schedule delete`",
             Limit::QueuesOf(_) => "delete unused queues with `mqctl queue delete`",
         }
     }
@@ -101,6 +112,7 @@ impl Limit {
             Limit::Partitions => "partitions".to_owned(),
             Limit::TopologyBytes => "topology".to_owned(),
             Limit::GroupConfigs => "group configs".to_owned(),
+            Limit::ScheduleBytes => "schedules".to_owned(),
             Limit::QueuesOf(id) => format!("queues of {}", image.topics[&id].name),
         }
     }
@@ -177,6 +189,14 @@ pub fn claims(image: &Image, user: &str, command: &Command) -> Vec<Claim> {
             let taken_over = of_another.map_or(0, |topic| topic.partitions.len());
             return vec![Claim { taken_over, ..claim(Limit::Partitions, placement.len()) }];
         }
+        Command::Cluster(ClusterCommand::ChangeSchedule(change))
+            if matches!(change.action, Some(ScheduleAction::Set(_))) =>
+        {
+            let old = image.schedules.get(&change.definition.name);
+            let old_bytes = old.map_or(0, |old| old.definition.counted_bytes());
+            let added_bytes = change.definition.counted_bytes().saturating_sub(old_bytes);
+            return Vec::from_iter((added_bytes > 0).then(|| claim(Limit::ScheduleBytes, added_bytes)));
+        }
         Command::Cluster(ClusterCommand::ChangeQueues(change)) => change,
         _ => return Vec::new(),
     };
@@ -212,7 +232,9 @@ pub fn near_limits(image: &Image, options: &Options) -> Vec<Warning> {
     });
     let of_topics =
         BTreeMap::from_iter(crowded.map(|topic| (&topic.name, Limit::QueuesOf(topic.id)))).into_values();
-    let limits = [Limit::Partitions, Limit::TopologyBytes, Limit::GroupConfigs].into_iter().chain(of_topics);
+    let limits = [Limit::Partitions, Limit::TopologyBytes, Limit::GroupConfigs, Limit::ScheduleBytes]
+        .into_iter()
+        .chain(of_topics);
     let near = limits.filter(|limit| is_near(limit.used(image), limit.max(options)));
     Vec::from_iter(near.map(|limit| {
         let usage = format!("{} of {} {} are in use", limit.used(image), limit.max(options), limit.unit());

@@ -11,6 +11,7 @@ use crate::services::exchange::Exchange;
 use crate::services::group::Group;
 use crate::services::producer::Producer;
 use crate::services::queue::Queue;
+use crate::services::schedule::Schedules;
 use crate::services::search::Searches;
 use crate::services::stats::Stats;
 use crate::services::transaction::Transactions;
@@ -34,6 +35,7 @@ use mq_proto::v1::exchange_service_server::ExchangeServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
+use mq_proto::v1::schedule_service_server::ScheduleServiceServer;
 use mq_proto::v1::search_service_server::SearchServiceServer;
 use mq_proto::v1::stats_service_server::StatsServiceServer;
 use mq_proto::v1::transaction_service_server::TransactionServiceServer;
@@ -114,6 +116,7 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .add_service(BackupServiceServer::new(Backups).accept_compressed(Gzip))
         .add_service(SearchServiceServer::new(Searches).accept_compressed(Gzip))
         .add_service(StatsServiceServer::new(Stats).accept_compressed(Gzip))
+        .add_service(ScheduleServiceServer::new(Schedules).accept_compressed(Gzip))
         .add_service(TransactionServiceServer::new(Transactions).accept_compressed(Gzip))
         .prepare();
     let request_budget = pool.request_budget.clone();
@@ -172,7 +175,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 13] = [
+const HEALTH_NAMES: [&str; 14] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -185,6 +188,7 @@ const HEALTH_NAMES: [&str; 13] = [
     BackupServiceServer::<Backups>::NAME,
     SearchServiceServer::<Searches>::NAME,
     StatsServiceServer::<Stats>::NAME,
+    ScheduleServiceServer::<Schedules>::NAME,
     TransactionServiceServer::<Transactions>::NAME,
 ];
 

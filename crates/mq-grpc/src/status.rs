@@ -240,6 +240,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::UnknownGroup
         | ErrorReason::UnknownMember
         | ErrorReason::UnknownQueue
+        | ErrorReason::UnknownSchedule
         | ErrorReason::UnknownUser
         | ErrorReason::UnknownRole => Code::NotFound,
         ErrorReason::TopicExists

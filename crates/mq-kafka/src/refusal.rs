@@ -66,7 +66,7 @@ impl From<Error> for Refusal {
             GroupKindMismatch => ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
             RebalanceInProgress => ErrorCode::REBALANCE_IN_PROGRESS,
             InstanceInUse => ErrorCode::FENCED_INSTANCE_ID,
-            UnknownUser | UnknownRole => ErrorCode::RESOURCE_NOT_FOUND,
+            UnknownUser | UnknownRole | UnknownSchedule => ErrorCode::RESOURCE_NOT_FOUND,
             UserExists | RoleExists => ErrorCode::DUPLICATE_RESOURCE,
             QueueFull => ErrorCode::POLICY_VIOLATION,
             UnknownQueue => ErrorCode::GROUP_ID_NOT_FOUND,

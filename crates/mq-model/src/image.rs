@@ -10,6 +10,7 @@ mod cuts;
 pub mod identifiers;
 mod invariants;
 mod queue;
+mod schedules;
 mod special_topics;
 mod topic;
 mod topics;
@@ -29,6 +30,7 @@ pub use companion::{
 };
 pub use invariants::InvalidImage;
 pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
+pub use schedules::Schedules;
 pub use topic::{PartitionInfo, Topic};
 pub use topics::{AssignedCounts, Topics};
 pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Policies, Topology};
@@ -37,6 +39,7 @@ use crate::Feature;
 use crate::access::Access;
 use crate::api::{Error, invalid};
 use crate::config::GroupConfig;
+use crate::store::controller::StoredSchedule;
 use imbl::OrdMap;
 use mq_types::{BrokerId, DirectoryId, Index, Level, QuorumId, ReplicaId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,6 +100,8 @@ pub struct Image {
     pub cuts: Arc<Vec<Cut>>,
     /// The archive and its backups. Shared in the same way.
     pub catalog: Arc<Catalog>,
+    /// The recurring schedules.
+    pub schedules: Schedules,
 }
 
 /// How many voters quorum 0 has at most. The replicas on all other brokers are learners.
@@ -130,6 +135,7 @@ impl Default for Image {
             broker_configs: Arc::default(),
             cuts: Arc::default(),
             catalog: Arc::default(),
+            schedules: Schedules::default(),
         }
     }
 }
@@ -203,6 +209,12 @@ impl Image {
             let topic = self.coordinators_topic.as_ref()?;
             Some((topic, &topic.partitions[topic.partition(quorum)?]))
         })
+    }
+
+    /// The partition that gets the records of a schedule; `None`: no live topic has it.
+    pub fn partition_of_schedule(&self, schedule: &StoredSchedule) -> Option<(&Arc<Topic>, &PartitionInfo)> {
+        let topic = self.topic(&schedule.definition.topic)?;
+        Some((topic, topic.partitions.get(schedule.partition as usize)?))
     }
 
     /// The replicas that the controller has assigned to a quorum; `None`: the image has no such quorum.

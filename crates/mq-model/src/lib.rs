@@ -22,6 +22,7 @@ pub mod old_levels;
 pub mod pattern;
 pub mod pressure;
 pub mod queues;
+pub mod schedules;
 pub mod shares;
 pub mod store;
 mod time;

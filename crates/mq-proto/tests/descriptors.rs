@@ -28,6 +28,7 @@ fn the_descriptors_have_all_services() {
             "mq.v1.GroupService",
             "mq.v1.ProducerService",
             "mq.v1.QueueService",
+            "mq.v1.ScheduleService",
             "mq.v1.SearchService",
             "mq.v1.StatsService",
             "mq.v1.TransactionService",

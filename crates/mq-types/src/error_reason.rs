@@ -117,6 +117,8 @@ reasons! {
     UnknownQueue = 62, "UNKNOWN_QUEUE";
     /// The request conflicts with the queue's active consumers.
     QueueInUse = 63, "QUEUE_IN_USE";
+    /// The schedule does not exist.
+    UnknownSchedule = 64, "UNKNOWN_SCHEDULE";
     /// The user does not exist.
     UnknownUser = 70, "UNKNOWN_USER";
     /// A user with this name already exists.

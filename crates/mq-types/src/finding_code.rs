@@ -178,7 +178,8 @@ codes! {
     NoMembers = "NO_MEMBERS";
     /// Records are waiting, but the member that owns the partition is not committing offsets. Check its log, or restart it.
     NotCommitting = "NOT_COMMITTING";
-    /// The queue has ready records that are not being delivered. The message says what is blocking delivery.
+    /// The queue has ready records that are not being delivered. The message says what is blocking delivery. If that is
+    /// only its own pause or rate limit, the severity is `info`.
     NotDelivered = "NOT_DELIVERED";
     /// The group's committed offset lies outside the log. Stop the members, and choose another offset with
     /// `mqctl group seek --out-of-range`.
@@ -226,6 +227,8 @@ codes! {
     /// A standby of this cluster was promoted. If the promotion has fenced this cluster, it refuses writes. Make it the new
     /// primary's standby, or run `mqctl standby hand-over --cancel` to keep it as a primary.
     Replaced = "REPLACED";
+    /// A recurring schedule cannot append its record, and the message names the cause. It fires again when that is removed.
+    ScheduleBlocked = "SCHEDULE_BLOCKED";
     /// A resource that all users share has reached 80% of its limit: partitions, queues, the AMQP topology, a coordinator's
     /// memory, or connections. The message says who uses the most, and how to free capacity.
     SharedLimitNear = "SHARED_LIMIT_NEAR";

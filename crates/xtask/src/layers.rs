@@ -86,7 +86,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (3, "mq-groups", Only(&["mq-kafka-wire", "mq-model", "mq-types"])),
     (3, "mq-queues", Only(&["mq-amqp-wire", "mq-queue-filter", "mq-model", "mq-types"])),
     (2, "mqctl-args", Only(&["mq-client", "mq-notation"])),
-    (2, "mq-model", Only(&["mq-amqp-wire", "mq-queue-filter", "mq-types"])),
+    (2, "mq-model", Only(&["mq-amqp-wire", "mq-cron", "mq-queue-filter", "mq-types"])),
     (1, "mq-tls", Lower),
     (1, "mq-raft", Lower),
     (1, "mq-store", Lower),

@@ -113,6 +113,7 @@ impl<'a> Loader<'a> {
             queues: self.queues(Offset(end_offset))?.into(),
             finals: self.finals.clone(),
             keys: self.saved.keys.clone(),
+            ticks: self.saved.ticks.clone(),
             ..Seal::default()
         })
     }

@@ -4,6 +4,7 @@ use super::arguments::{configs, cut, list, set_and_unset};
 use super::queues::{amqp_queue, queue_change};
 use mq_model::controller::{ArchiveAction, RecoverPartition, Request};
 use mq_model::image::{BrokerConfigs, Image};
+use mq_model::schedules::{ScheduleAction, ScheduleChange, ScheduleDefinition};
 use mq_node::partition_name;
 use mq_types::{QuorumId, ReplicaId, TopicId};
 
@@ -61,10 +62,24 @@ pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
         Request::ChangeAccess { change, .. } => change.to_string(),
         Request::ChangeArchive { change, .. } => archive_change(change.action.as_ref()),
         Request::ChangeQueues(change) => queue_change(image, change),
+        Request::ChangeSchedule { change, .. } => schedule_change(change),
         Request::RecoverPartition { recovery, .. } => partition_recovery(image, recovery),
         Request::RecordCuts(_) => "record the cuts of a repair".to_owned(),
         Request::CreateCoordinators => "create the coordinators".to_owned(),
         Request::AllocateProducerIds => "allocate producer ids".to_owned(),
+    }
+}
+
+/// The record is left out, because readers of the audit log need not be allowed to read the topic.
+fn schedule_change(change: &ScheduleChange) -> String {
+    let ScheduleDefinition { name, topic, cron, every_ms, zone, .. } = &change.definition;
+    let subject = format!("schedule {} of topic {}", cut(name), cut(topic));
+    match change.action {
+        Some(ScheduleAction::Set(_)) if cron.is_empty() => format!("set {subject} to every {every_ms} ms"),
+        Some(ScheduleAction::Set(_)) => format!("set {subject} to cron {cron:?} in zone {zone:?}"),
+        Some(ScheduleAction::Pause(true)) => format!("pause {subject}"),
+        Some(ScheduleAction::Pause(false)) => format!("resume {subject}"),
+        Some(ScheduleAction::Delete(())) | None => format!("delete {subject}"),
     }
 }
 

@@ -30,6 +30,7 @@ pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     all.extend(of_replicas(&parts.node, &image));
     all.extend(parts.queues.paused_dead_letter_findings(&image));
     all.extend(crate::queueing::findings::of_led_queues(&parts.node, &image));
+    all.extend(crate::schedules::findings(&parts.node, &image, &parts.schedule_refusals));
     all.extend(parts.transactions.guessed_aborts.findings());
     all.extend(parts.recent_cuts.finding(&image, std::time::Instant::now()));
     limited(all)

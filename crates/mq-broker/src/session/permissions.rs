@@ -121,6 +121,7 @@ impl<'a> Permissions<'a> {
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
             ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have a separate API" }),
+            ChangeSchedule { .. } => Err(Error::Internal { what: "schedules have a separate API" }),
             ChangeArchive { .. } => Err(Error::Internal { what: "backups have a separate API" }),
             ChangeAccess { .. } => self.authority().authorize_administrator(self.session),
             ReassignPartition { .. }

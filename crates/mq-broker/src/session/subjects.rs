@@ -30,6 +30,11 @@ impl BrokerSession {
         super::RouteCalls { client: self }
     }
 
+    /// Recurring schedules.
+    pub fn schedules(&self) -> super::ScheduleCalls<'_> {
+        super::ScheduleCalls { client: self }
+    }
+
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
         QueueCalls { client: self, keeps_locks: false }

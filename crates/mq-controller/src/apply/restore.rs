@@ -134,6 +134,7 @@ pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i
     if is_full {
         add_saved(image, &saved);
     }
+    super::schedules::add_saved(image, &saved);
     let catalog = Arc::make_mut(&mut image.catalog);
     catalog.restore = None;
     catalog.finished_restore = finish.token;

@@ -13,8 +13,8 @@ use mq_model::controller::{
     BeginStep, ClosedQueue, FinishRestore, FollowedTopic, Recopy, StepAction, StepChange,
 };
 use mq_model::image::{
-    Image, Predecessor, Promoted, Promotion, QueueInfo, Restore, Restored, Schedule, Standby, Step,
-    Successor, Topic,
+    Image, Predecessor, Promoted, Promotion, QueueInfo, Restore, Restored, Schedule, Schedules, Standby,
+    Step, Successor, Topic,
 };
 use mq_model::old_levels::FAILOVER;
 use mq_model::wire::placement_from_wire;
@@ -260,6 +260,7 @@ fn succeed_primary(image: &mut Image, standby: &Standby, archive_id: String, at_
 fn forget_own(image: &mut Image, saved: &Image) {
     image.topology = Arc::default();
     image.group_configs.clear();
+    image.schedules = Schedules::default();
     Arc::make_mut(&mut image.broker_configs).remove(&None);
     image.spread_topic_defaults();
     if !saved.access.users.is_empty() {

@@ -36,6 +36,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
             ClusterCommand::ChangeArchive(change) => (Kind::ChangeArchive(change.clone()), &[]),
             ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
+            ClusterCommand::ChangeSchedule(change) => (Kind::ChangeSchedule(change.clone()), &[]),
             ClusterCommand::ConfigureBroker(change) => (Kind::ConfigureBroker(change.clone()), &[]),
             ClusterCommand::RecordCuts(cuts) => (Kind::RecordCuts(RecordCuts { cuts: cuts.clone() }), &[]),
             ClusterCommand::RecoverPartition(command) => (Kind::RecoverPartition(command.clone()), &[]),
@@ -89,6 +90,10 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
                 return Err(DecodeError::Missing { field: "the change of the archive" });
             }
             Kind::ChangeArchive(change) => ClusterCommand::ChangeArchive(change),
+            Kind::ChangeSchedule(change) if change.action.is_none() => {
+                return Err(DecodeError::Missing { field: "the change of the schedule" });
+            }
+            Kind::ChangeSchedule(change) => ClusterCommand::ChangeSchedule(change),
             Kind::ConfigureBroker(change) => ClusterCommand::ConfigureBroker(change),
             Kind::RecordCuts(wire) => ClusterCommand::RecordCuts(wire.cuts),
             Kind::RecoverPartition(command) => ClusterCommand::RecoverPartition(command),

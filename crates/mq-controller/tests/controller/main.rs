@@ -22,6 +22,7 @@ mod policies;
 mod properties;
 mod recovery;
 mod requests;
+mod schedules;
 mod second_level;
 mod shares;
 mod topic_config;

@@ -50,6 +50,8 @@ pub(super) enum ProposalKind {
     Promoted,
     /// So many copies of records.
     Copies(u32),
+    /// A tick of a schedule, with its record unless it is skipped.
+    Tick,
 }
 
 /// The waiting requests of one partition. Each list is in the order of the entries: by term, then by index.

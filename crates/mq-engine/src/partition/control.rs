@@ -9,7 +9,8 @@ use mq_model::archive::{Change, ListChange};
 use mq_model::queues::QueueCommands;
 use mq_model::store::partition::control::Kind as ControlKindWire;
 use mq_model::store::partition::{
-    Control as ControlWire, ForgetProducers as ForgetProducersWire, KeyChange, SetLogStart as SetLogStartWire,
+    Control as ControlWire, ForgetProducers as ForgetProducersWire, KeyChange,
+    SetLogStart as SetLogStartWire, Tick,
 };
 use mq_types::batch::CallKey;
 use mq_types::{Body, Offset};
@@ -29,6 +30,8 @@ pub enum Control {
     Objects(ListChange),
     /// A change of the partition's idempotency keys.
     Keys(KeyChange),
+    /// A tick of a recurring schedule.
+    Tick(Tick),
     /// The producer table forgets all producers and markers that it has not seen since an offset.
     ForgetProducers {
         /// Records below this offset are older than any batch that a producer may still retry.
@@ -78,6 +81,7 @@ impl Control {
             Control::Queues(orders) => ControlKindWire::Queues(orders),
             Control::Objects(change) => ControlKindWire::Objects(change),
             Control::Keys(change) => ControlKindWire::Keys(change),
+            Control::Tick(tick) => ControlKindWire::Tick(tick),
             Control::ForgetProducers { offset } => {
                 ControlKindWire::ForgetProducers(ForgetProducersWire { offset: offset.0 })
             }
@@ -100,6 +104,7 @@ impl Control {
                 Err(ControlError::Malformed)
             }
             Some(ControlKindWire::Keys(change)) => Ok(Control::Keys(change)),
+            Some(ControlKindWire::Tick(tick)) => Ok(Control::Tick(tick)),
             Some(ControlKindWire::Objects(ListChange { change: Some(Change::Seal(seal)) }))
                 if !KeyTable::can_decode(&seal.keys) =>
             {

@@ -18,6 +18,7 @@ mod queue_needs;
 pub(crate) mod reads;
 pub(crate) mod retention;
 mod snapshots;
+mod ticks;
 mod topic_state;
 
 pub(crate) use archive::Compacting;
@@ -42,6 +43,7 @@ use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::archive::Request as ArchiveRequest;
 use mq_model::groups::{Marker, Producer};
 use mq_model::pressure::{StateBytes, StateKind};
+use mq_model::schedules::OfferTick;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
 use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Snapshot, Trim};
@@ -50,6 +52,7 @@ use producers::Producers;
 use queue_driver::Queues;
 use reads::ReadIndexes;
 use std::sync::Arc;
+use ticks::Ticks;
 
 /// The memory of an entry of the object list, with its name.
 const OBJECT_BYTES: usize = 160;
@@ -69,6 +72,8 @@ pub(crate) struct Partition {
     markers: Vec<(RequestId, Marker, Option<api::ProducerState>)>,
     /// Copies of records to propose in this turn, with the offsets of their originals.
     copies: Vec<(RequestId, Vec<u64>, ValidatedBatch)>,
+    /// The ticks of schedules that were offered in this turn.
+    offered_ticks: Vec<(RequestId, Box<OfferTick>)>,
     /// Control entries to propose in this turn, with the request to reply to. Those of retention have no request.
     controls: Vec<(Option<RequestId>, Control)>,
     /// Entries built in this turn that Raft has not accepted yet.
@@ -76,6 +81,7 @@ pub(crate) struct Partition {
     in_flight: produce::InFlight,
     pub(crate) producers: Producers,
     keys: Keys,
+    ticks: Ticks,
     pub(crate) queues: Queues,
     pub(crate) archive: archive::Archive,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
@@ -244,6 +250,7 @@ impl Partition {
             transactions: self.producers.transactions(),
             queues: self.queues.state(),
             keys: &self.keys.table,
+            ticks: &self.ticks,
         }
     }
 
@@ -257,6 +264,7 @@ impl Partition {
             transactions: self.producers.transactions(),
             queues: self.queues.state(),
             keys: &self.keys.table,
+            ticks: &self.ticks,
         };
         (&mut self.archive, log)
     }
@@ -327,6 +335,14 @@ impl StateMachine for Partition {
                 }
                 Err(error) => turn.reply(id, Err(error)),
             },
+            api::Request::OfferTick(offer) => self.offered_ticks.push((id, offer)),
+            api::Request::LastTicks { schedules, .. } => {
+                let found = schedules.iter().filter_map(|name| self.ticks.get(name).cloned());
+                turn.reply(
+                    id,
+                    self.check_serving(status, turn).map(|()| api::Reply::LastTicks(found.collect())),
+                );
+            }
             api::Request::Mark { marker, .. } => self.markers.push((id, marker, None)),
             api::Request::EndOrphan { seen, is_commit, .. } => {
                 let producer = Producer { id: seen.id, epoch: seen.epoch.into() };
@@ -362,6 +378,7 @@ impl StateMachine for Partition {
         !(self.produces.is_empty()
             && self.markers.is_empty()
             && self.copies.is_empty()
+            && self.offered_ticks.is_empty()
             && self.controls.is_empty())
             || self.queues.has_work()
             || self.keys.has_proposal()
@@ -439,7 +456,7 @@ impl StateMachine for Partition {
         self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
         self.producers = Producers::from_snapshot(snapshot.image.as_deref());
         self.restore_queues(snapshot.image.as_deref());
-        self.restore_list_and_keys(snapshot.image.as_deref());
+        self.restore_tables(snapshot.image.as_deref());
         let start = snapshot.start;
         self.log_start = self.log_start.max(start.log_start);
         self.high_watermark = self.high_watermark.max(start.base_offset).max(self.log_start);
@@ -457,6 +474,7 @@ impl StateMachine for Partition {
         self.producers.adopt(complete.producers);
         self.keys.replace(complete.keys.table);
         self.keys.note_change(0);
+        self.ticks.adopt(complete.ticks);
         self.archive.list = complete.archive.list;
         self.archive.list.is_unsaved = true;
         // On a full disk, a snapshot would hold up the trims behind it.
@@ -499,6 +517,7 @@ impl StateMachine for Partition {
         self.queues.abandon(quorum, turn);
         self.keys.refuse_lookups(&refusal, turn);
         self.copies.drain(..).for_each(|(id, ..)| turn.reply(id, Err(refusal.clone())));
+        self.offered_ticks.drain(..).for_each(|(id, _)| turn.reply(id, Err(refusal.clone())));
         let produces =
             self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, ..)| id));
         let controls = self.controls.drain(..).filter_map(|(id, _)| id);

@@ -5,6 +5,7 @@ use super::keys::Keys;
 use super::producers::PackedProducers;
 use super::queue_driver::NoQueues;
 use super::reads::ReadIndexes;
+use super::ticks::Ticks;
 use super::{Partition, ProducerTable, TopicState, retention};
 use crate::segments::Segments;
 use crate::state_machine::StateMachine;
@@ -29,6 +30,8 @@ pub(crate) struct Plain {
     producers: PackedProducers,
     /// `None`: the partition has never had a keyed call.
     keys: Option<Box<Keys>>,
+    /// `None`: no schedule has written to the partition.
+    ticks: Option<Box<Ticks>>,
     queues: NoQueues,
     /// `None`: the partition has nothing to do with the archive.
     archive: Option<Box<Archive>>,
@@ -45,14 +48,24 @@ impl PackedPartition {
         );
         let Some(queues) = partition.queues.pack() else { return PackedPartition::Whole(partition) };
         let Some(producers) = partition.producers.pack() else { return PackedPartition::Whole(partition) };
-        let Partition { topic, high_watermark, log_start, keys, archive, has_noted_set_back, reads, .. } =
-            *partition;
+        let Partition {
+            topic,
+            high_watermark,
+            log_start,
+            keys,
+            ticks,
+            archive,
+            has_noted_set_back,
+            reads,
+            ..
+        } = *partition;
         PackedPartition::Plain(Plain {
             topic,
             high_watermark,
             log_start,
             producers,
             keys: (!keys.is_unused()).then(|| Box::new(keys)),
+            ticks: (!ticks.is_unused()).then(|| Box::new(ticks)),
             queues,
             archive: (!archive.is_unused()).then(|| Box::new(archive)),
             has_noted_set_back,
@@ -69,6 +82,7 @@ impl PackedPartition {
                 log_start: plain.log_start,
                 producers: plain.producers.unpack(),
                 keys: plain.keys.map(|keys| *keys).unwrap_or_default(),
+                ticks: plain.ticks.map(|ticks| *ticks).unwrap_or_default(),
                 queues: plain.queues.unpack(),
                 archive: plain.archive.map(|archive| *archive).unwrap_or_default(),
                 has_noted_set_back: plain.has_noted_set_back,

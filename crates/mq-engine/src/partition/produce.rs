@@ -17,8 +17,9 @@ use mq_model::archive;
 use mq_model::config::TopicConfig;
 use mq_model::pressure::StateKind;
 use mq_model::queues::HIDDEN_COPIES;
+use mq_model::schedules::OfferTick;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Batch, Body, Index};
+use mq_types::{Batch, Body, Index, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -108,6 +109,13 @@ impl Partition {
         self.keys.build_change(builder.as_mut(), turn);
         self.build_markers(status, builder, turn);
         self.build_copies(status, builder, turn);
+        for (id, offer) in std::mem::take(&mut self.offered_ticks) {
+            if let Err(error) =
+                self.build_tick(id, *offer, &mut in_flight_bytes, status, builder.as_mut(), turn)
+            {
+                turn.reply(id, Err(error));
+            }
+        }
         self.build_loads(status, builder, turn);
         self.archive.build_list_change(self.log_start, status, builder, turn);
         for (id, control) in std::mem::take(&mut self.controls) {
@@ -214,10 +222,7 @@ impl Partition {
             self.keys.announce(Arc::clone(call_keys), builder, turn);
         }
         let base_offset = builder.next_offset();
-        let mut batch = produce.batch.into_batch();
-        if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) && !batch.is_padding() {
-            batch.set_log_append_time(builder.appended_at_ms());
-        }
+        let batch = self.stamped(produce.batch.into_batch(), builder);
         let (producer, record_count, size_bytes) =
             (batch.producer(), batch.record_count(), batch.len_bytes());
         let index = builder.push(Body::Data(batch));
@@ -227,6 +232,59 @@ impl Partition {
         let kind =
             ProposalKind::Records { acks: produce.acks, base_offset, record_count, is_duplicate: false };
         self.proposals.push(Proposal { id: Some(id), index, size_bytes, kind });
+    }
+
+    /// Builds the entries of an offered tick, unless the reply must tell that the schedule has another last tick.
+    fn build_tick(
+        &mut self,
+        id: RequestId,
+        OfferTick { tick, produce }: OfferTick,
+        in_flight_bytes: &mut usize,
+        status: &ReplicaStatus,
+        builder: Option<&mut EntryBuilder>,
+        turn: &mut Turn,
+    ) -> Result<(), Error> {
+        self.check_serving(status, turn)?;
+        let builder = builder.ok_or_else(|| turn.not_leader(status.leadership))?;
+        let definition = &tick.schedule.definition;
+        let last = self.ticks.get(&definition.name);
+        if !self.ticks.is_next(&tick, &turn.image)? {
+            turn.reply(id, Ok(Reply::OtherLastTick(last.map(|last| last.at_ms))));
+            return Ok(());
+        }
+
+        let is_skipped = definition.skips_if_unfinished
+            && last.and_then(|last| last.run).zip(self.live_topic()).is_some_and(|(run, topic)| {
+                run.offset < self.high_watermark.0 && self.queues.is_unfinished(Offset(run.offset), topic)
+            });
+        match self.admit(&produce, *in_flight_bytes, status, Some(builder), turn) {
+            Ok(Verdict::Append) => {}
+            Ok(_) => unreachable!("a tick has no producer, and its leader serves"),
+            // A skipped tick adds nothing to the queue.
+            Err(Error::QueueFull { .. }) if is_skipped => {}
+            Err(error) => return Err(error),
+        }
+
+        let entry = self.ticks.entry(&tick, is_skipped, status.quorum, &turn.image);
+        let mut index = builder.push(Body::Control(Control::Tick(entry).encode()));
+        let mut size_bytes = 0;
+        if !is_skipped {
+            let batch = self.stamped(produce.batch.into_batch(), builder);
+            size_bytes = batch.len_bytes();
+            index = builder.push(Body::Data(batch));
+        }
+        *in_flight_bytes += size_bytes;
+        self.ticks.note_proposed(&definition.name, (builder.term(), index));
+        self.proposals.push(Proposal { id: Some(id), index, size_bytes, kind: ProposalKind::Tick });
+        Ok(())
+    }
+
+    /// The batch with the timestamp that its topic asks for.
+    fn stamped(&self, mut batch: Batch, builder: &EntryBuilder) -> Batch {
+        if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) && !batch.is_padding() {
+            batch.set_log_append_time(builder.appended_at_ms());
+        }
+        batch
     }
 
     /// Answers a duplicate with the offset of its original, once that is committed.
@@ -281,6 +339,9 @@ impl Partition {
         if !taken && let Some(first) = self.proposals.iter().find(|proposed| proposed.size_bytes > 0) {
             self.producers.in_flight.cut(first.index);
         }
+        if !taken && let Some(first) = self.proposals.iter().find(|it| it.kind == ProposalKind::Tick) {
+            self.ticks.withdraw((status.leadership.term, first.index));
+        }
         for proposed in std::mem::take(&mut self.proposals) {
             let Proposal { id, index, size_bytes, kind } = proposed;
             if taken && size_bytes > 0 {
@@ -300,6 +361,7 @@ impl Partition {
     pub(super) fn reply(&self, pending: PendingRequest, status: &ReplicaStatus, turn: &mut Turn) {
         let reply = match pending.kind {
             ProposalKind::Marker => Reply::Marked,
+            ProposalKind::Tick => Reply::Ticked,
             ProposalKind::Loaded(end) => Reply::Archive(mq_model::archive::Reply::NextOffset(end.0)),
             ProposalKind::Promoted => {
                 Reply::Archive(archive::Reply::GroupOffsets(self.archive.list.group_offsets.clone()))

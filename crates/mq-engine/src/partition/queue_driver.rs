@@ -153,7 +153,11 @@ impl Queues {
         match control {
             Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
             Some((Control::Queues(own), _)) => commands = own,
-            Some((Control::Objects(_) | Control::Keys(_) | Control::ForgetProducers { .. }, _)) | None => {}
+            Some((
+                Control::Objects(_) | Control::Keys(_) | Control::Tick(_) | Control::ForgetProducers { .. },
+                _,
+            ))
+            | None => {}
         }
         self.state.apply(commands, meta.base_offset, &mut transitions);
         let has_ended_recalls = had_recalls && self.state.recalled_runs_count() == 0;

@@ -1,4 +1,4 @@
-//! The snapshots of a partition: its producer table, its keys, its queues and its object list, as of the same entry.
+//! The snapshots of a partition: its producer table, its keys, its ticks, its queues and its object list, as of the same entry.
 //!
 //! After a restart all are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
 //! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
@@ -6,6 +6,7 @@
 use super::archive::ObjectList;
 use super::keys::KeyTable;
 use super::producers::Producers;
+use super::ticks::Ticks;
 use super::{Control, Partition, ProducerTable};
 use crate::replica::ReplicaStatus;
 use crate::state_machine::AppliedEntry;
@@ -19,6 +20,8 @@ use mq_types::{Body, EntryKind, EntryMeta, Index, Message, Offset, Term};
 /// How many bytes of the queues' orders take as long to recover as one entry, and of the object list to store.
 const ORDER_BYTES_PER_ENTRY: usize = 64;
 const LIST_BYTES_PER_ENTRY: usize = 1_024;
+/// How many last ticks take as long to store as one entry takes to recover.
+const TICKS_PER_ENTRY: usize = 4;
 
 impl Partition {
     /// Applies a committed entry to the producer table and the queues. Returns its content if it is a control entry.
@@ -41,7 +44,7 @@ impl Partition {
             )),
             _ => None,
         };
-        self.apply_to_list_and_keys(meta, control.as_ref().map(|(control, _)| control));
+        self.apply_to_tables(meta, control.as_ref().map(|(control, _)| control));
         self.queues.apply(meta, control.as_ref().map(|(control, size_bytes)| (control, *size_bytes)));
         control.map(|(control, _)| control)
     }
@@ -51,8 +54,9 @@ impl Partition {
         self.queues.restore(snapshot.and_then(decode_queues).unwrap_or_default());
     }
 
-    pub(super) fn restore_list_and_keys(&mut self, snapshot: Option<&[u8]>) {
+    pub(super) fn restore_tables(&mut self, snapshot: Option<&[u8]>) {
         self.keys.restore(snapshot);
+        self.ticks = snapshot.and_then(Ticks::decode).unwrap_or_default();
         self.archive.list = snapshot.and_then(ObjectList::decode).unwrap_or_default();
     }
 
@@ -61,7 +65,7 @@ impl Partition {
         let snapshot = found.snapshot.as_ref().map(|snapshot| &*snapshot.data);
         self.producers = Producers::from_snapshot(snapshot);
         self.queues.restore(stored_queues(found).unwrap_or_default());
-        self.restore_list_and_keys(snapshot);
+        self.restore_tables(snapshot);
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
@@ -73,6 +77,7 @@ impl Partition {
         if self.state_index() < found.commit {
             self.archive.list.jump(found.high_watermark);
             self.keys.jump(found.high_watermark);
+            self.ticks.jump();
         }
         self.queues.reach(found.commit, found.term_history.term(found.commit).unwrap_or_default());
     }
@@ -84,7 +89,10 @@ impl Partition {
         let list_bytes = size_of_val(self.archive.list.finals.as_slice());
         self.producers.snapshot_backlog(
             unsaved_bytes / ORDER_BYTES_PER_ENTRY + spared_by_keys,
-            tolerated_bytes / ORDER_BYTES_PER_ENTRY + list_bytes / LIST_BYTES_PER_ENTRY + cost_of_keys,
+            tolerated_bytes / ORDER_BYTES_PER_ENTRY
+                + list_bytes / LIST_BYTES_PER_ENTRY
+                + cost_of_keys
+                + self.ticks.len() / TICKS_PER_ENTRY,
         )
     }
 
@@ -96,10 +104,12 @@ impl Partition {
                 &self.queues.save(),
                 &self.archive.list.encode(),
                 &self.keys.save(),
+                &self.ticks.encode(),
             ]
             .concat()
             .into();
             self.archive.list.is_unsaved = false;
+            self.ticks.is_unsaved = false;
             writes.next_write().snapshot = Some(Snapshot { index: status.applied, data });
         }
     }
@@ -110,7 +120,8 @@ impl Partition {
         let lacks_records =
             !self.producers.is_saved_until(end) && !mq_types::planted!("records_removed_without_snapshot");
         let lacks_entries = self.queues.needs_saving() && !mq_types::planted!("trim_above_the_snapshot");
-        if lacks_records || lacks_entries || self.archive.list.is_unsaved || self.keys.needs_saving() {
+        let lacks_tables = self.archive.list.is_unsaved || self.keys.needs_saving() || self.ticks.is_unsaved;
+        if lacks_records || lacks_entries || lacks_tables {
             self.take_snapshot(status, writes);
         }
     }
@@ -130,9 +141,15 @@ impl Partition {
         } else {
             self.archive.list.encode()
         };
-        [&*self.producers.table().encode(), &self.queues.encode(), &list, &self.keys.table.encode()]
-            .concat()
-            .into()
+        [
+            &*self.producers.table().encode(),
+            &self.queues.encode(),
+            &list,
+            &self.keys.table.encode(),
+            &self.ticks.encode(),
+        ]
+        .concat()
+        .into()
     }
 }
 
@@ -183,13 +200,13 @@ impl Partition {
         let mut partition = Partition::new(Offset(0), Offset(0));
         partition.producers = Producers::from_snapshot(snapshot);
         partition.queues.restore(queues);
-        partition.restore_list_and_keys(snapshot);
+        partition.restore_tables(snapshot);
         partition
     }
 
-    /// Applies a committed entry to the list and the keys. The queues must not have it yet: their state tells which entries
-    /// all three cover.
-    fn apply_to_list_and_keys(&mut self, meta: &EntryMeta, control: Option<&Control>) {
+    /// Applies a committed entry to the list, the keys and the ticks. The queues must not have it yet: their state tells which
+    /// entries all of them cover.
+    fn apply_to_tables(&mut self, meta: &EntryMeta, control: Option<&Control>) {
         let (state, list) = (self.queues.state(), &mut self.archive.list);
         if state.covers(meta) {
             return;
@@ -197,8 +214,10 @@ impl Partition {
         if meta.index != state.index().next() {
             list.jump(meta.base_offset);
             self.keys.jump(meta.base_offset);
+            self.ticks.jump();
         }
         self.keys.apply(meta, control);
+        self.ticks.apply(meta, if let Some(Control::Tick(tick)) = control { Some(tick) } else { None });
         match control {
             Some(Control::SetLogStart { offset }) => list.trim(*offset),
             Some(Control::Objects(entry)) => {
@@ -211,10 +230,14 @@ impl Partition {
                 {
                     self.queues.load(seal);
                     self.keys.load(&seal.keys);
+                    self.ticks.load(&seal.ticks);
                 }
                 list.apply(change, meta.term);
             }
-            Some(Control::Queues(_) | Control::Keys(_) | Control::ForgetProducers { .. }) | None => {}
+            Some(
+                Control::Queues(_) | Control::Keys(_) | Control::Tick(_) | Control::ForgetProducers { .. },
+            )
+            | None => {}
         }
     }
 }
@@ -230,6 +253,7 @@ fn stored_queues(found: &RecoveredReplica) -> Option<QueueState> {
 
 fn decode_queues(snapshot: &[u8]) -> Option<QueueState> {
     ObjectList::decode(snapshot).filter(|_| KeyTable::can_decode(snapshot))?;
+    Ticks::decode(snapshot)?;
     let table = ProducerTable::decode(snapshot)?;
     QueueState::decode(snapshot, table.index(), table.term())
 }

@@ -33,3 +33,4 @@ mod retention;
 mod self_raise;
 mod shell;
 mod stale_metadata;
+mod ticks;

@@ -68,6 +68,7 @@ mod read;
 mod readers;
 mod record;
 mod response_stream;
+pub(crate) mod schedule;
 pub(crate) mod search;
 pub(crate) mod stats;
 pub(crate) mod transaction;

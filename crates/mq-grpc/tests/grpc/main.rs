@@ -32,6 +32,7 @@ mod queues;
 mod read;
 mod receive;
 mod running;
+mod schedules;
 mod search;
 mod stats;
 mod stop;

@@ -17,6 +17,8 @@ use tower::ServiceExt;
 
 const LOGIN: &str = "a login";
 const ADMINISTRATOR: &str = "an administrator";
+/// What a client may not describe does not exist for it.
+const REFUSALS: [&str; 3] = ["FORBIDDEN", "UNKNOWN_TOPIC", "UNKNOWN_SCHEDULE"];
 
 /// Each call as `AdminService/CreateTopic`, with what its comment says after "Needs: ".
 fn declared() -> BTreeMap<String, String> {
@@ -166,6 +168,8 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
             request!(ResolveRequest { topic: "t", handle: "0-0-0", resolution: v1::Resolution::Commit })
         }
         "WatchUnresolved" => request!(WatchUnresolvedRequest { topic: "t" }),
+        "SetSchedule" => request!(SetScheduleRequest { schedule: crate::schedules::yearly("s") }),
+        "PauseSchedule" | "RunSchedule" | "DeleteSchedule" => request!(RunScheduleRequest { name: "s" }),
         "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
         "DescribeTransaction" | "AbortTransaction" => {
             request!(DescribeTransactionRequest { transactional_id: "x" })
@@ -186,8 +190,9 @@ fn exchange_request(method: &str) -> Option<Vec<u8>> {
     })
 }
 
-/// Creates the queue of `g` on `t` again, if a call has deleted it.
-async fn restore_queue(running: &Connected) {
+/// Creates the queue of `g` on `t` and the schedule `s` again, if a call has deleted them.
+async fn restore_subjects(running: &Connected) {
+    running.set_schedule("admin", crate::schedules::yearly("s")).await.expect("it may");
     running.local().queues().open("t", "g", QueueDefaults::Native).await.expect("it may");
 }
 
@@ -197,7 +202,7 @@ async fn is_refused(running: &Connected, user: &str, call: &str, request: &[u8])
         Ok(Encoded(response)) => ["may not", "there is no topic"]
             .iter()
             .any(|said| String::from_utf8_lossy(&response).contains(said)),
-        Err(reason) => ["FORBIDDEN", "UNKNOWN_TOPIC"].contains(&reason.as_str()),
+        Err(reason) => REFUSALS.contains(&reason.as_str()),
     }
 }
 
@@ -218,7 +223,7 @@ async fn is_refused_as_json(running: &Connected, user: &str, call: &str, request
     request.headers_mut().extend(of(user, ()).into_parts().0.into_headers());
     let mut body = running.channel().oneshot(request).await.expect("it is answered").into_body();
     let first = body.frame().await.and_then(|frame| frame.ok()?.into_data().ok()).expect("there is a body");
-    ["FORBIDDEN", "UNKNOWN_TOPIC"].iter().any(|reason| String::from_utf8_lossy(&first).contains(reason))
+    REFUSALS.iter().any(|reason| String::from_utf8_lossy(&first).contains(reason))
 }
 
 /// Every permission on `t`, `g`, the transactional id `x` and the cluster that does not include `missing`.
@@ -291,7 +296,7 @@ async fn try_every_call(running: Connected, is_refused: impl AsyncFn(&Connected,
         }));
         set_rules(&running, &needs).await;
         assert!(!is_refused(&running, "u", &call, &request).await, "{call} is refused with {needs:?}");
-        restore_queue(&running).await;
+        restore_subjects(&running).await;
         for missing in &needs {
             set_rules(&running, &all_but(missing, method)).await;
             assert!(is_refused(&running, "u", &call, &request).await, "{call} works without {missing}");

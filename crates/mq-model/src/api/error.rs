@@ -422,6 +422,12 @@ pub enum Error {
         /// The queue's group.
         group: String,
     },
+    /// There is no such schedule, or the client may not see it.
+    #[error("there is no schedule {name:?}")]
+    UnknownSchedule {
+        /// The schedule's name.
+        name: String,
+    },
     /// The error of another broker, to which the request was forwarded. Only its public parts travel, which cannot fill
     /// the fields of the other variants. So callers ask for [`Error::reason`] and for details such as
     /// [`Error::log_start`], and match no variant.

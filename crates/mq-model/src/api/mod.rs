@@ -17,6 +17,7 @@ pub use size_limit::SizeLimit;
 pub use typed::{GroupCall, QueueCall};
 
 use crate::keys::{FindKeys, FoundKeys};
+use crate::schedules::{LastTick, OfferTick};
 use crate::{controller, groups, queues};
 use mq_types::batch::ValidatedBatch;
 use mq_types::{BrokerId, Offset, QuorumId, Term};
@@ -51,6 +52,15 @@ pub enum Request {
     Produce(Produce),
     /// Look up idempotency keys in a partition.
     FindKeys(FindKeys),
+    /// Append the record of a schedule's tick.
+    OfferTick(Box<OfferTick>),
+    /// Look up the last ticks of schedules in their partition.
+    LastTicks {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The names of the schedules.
+        schedules: Vec<String>,
+    },
     /// Confirm that this replica still leads, and return the partition's present high watermark.
     ReadIndex {
         /// The partition's quorum.
@@ -151,6 +161,7 @@ impl Request {
             Request::Produce(Produce { quorum, .. })
             | Request::FindKeys(FindKeys { quorum, .. })
             | Request::ReadIndex { quorum }
+            | Request::LastTicks { quorum, .. }
             | Request::Mark { quorum, .. }
             | Request::Producers { quorum }
             | Request::EndOrphan { quorum, .. }
@@ -161,6 +172,7 @@ impl Request {
             | Request::CleanUp { quorum, .. }
             | Request::Archive { quorum, .. }
             | Request::TransferLeader { quorum, .. } => *quorum,
+            Request::OfferTick(offer) => offer.produce.quorum,
             Request::Controller(_) => QuorumId::CONTROLLER,
         }
     }
@@ -189,6 +201,12 @@ pub enum Reply {
     Produced(Produced),
     /// The reply to [`Request::FindKeys`].
     FoundKeys(FoundKeys),
+    /// A reply to [`Request::OfferTick`]: the tick is committed, with its record unless it was skipped.
+    Ticked,
+    /// A reply to [`Request::OfferTick`]: nothing was appended, because the schedule's last tick is this one.
+    OtherLastTick(Option<i64>),
+    /// The reply to [`Request::LastTicks`], without the schedules that have had no tick.
+    LastTicks(Vec<LastTick>),
     /// The reply to [`Request::ReadIndex`].
     ReadIndex {
         /// The log start: the first offset that can still be read.

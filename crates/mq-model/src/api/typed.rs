@@ -95,6 +95,7 @@ calls! {
 contents!(Reply {
     Produced(Produced),
     FoundKeys(crate::keys::FoundKeys),
+    LastTicks(Vec<crate::schedules::LastTick>),
     Producers(Vec<ProducerState>),
     Controller(controller::Reply),
     Group(groups::Reply),

@@ -3,6 +3,7 @@
 use crate::access;
 use crate::config::TopicConfig;
 use crate::image::{BrokerConfigs, Cut, Topic};
+use crate::schedules::ScheduleChange;
 use mq_types::{BrokerId, Level, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -143,6 +144,13 @@ pub enum Request {
     },
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(super::QueueChange),
+    /// Set, pause or delete a recurring schedule.
+    ChangeSchedule {
+        /// The change.
+        change: Box<ScheduleChange>,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Change the catalog, or take a step of a restore.
     ChangeArchive {
         /// The change.
@@ -184,6 +192,7 @@ impl Request {
             | Request::Rebalance { validate_only, .. }
             | Request::ChangeAccess { validate_only, .. }
             | Request::ChangeArchive { validate_only, .. }
+            | Request::ChangeSchedule { validate_only, .. }
             | Request::ConfigureBroker { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
             Request::Placed { request, .. } | Request::Charged { request, .. } => request.is_validate_only(),

@@ -27,6 +27,7 @@ impl Request {
         let validate_only = self.is_validate_only();
         let of = |kind: Kind| RequestWire { kind: kind.into(), validate_only, ..RequestWire::default() };
         let id = |topic_id: TopicId| Some(topic_id.0.to_vec());
+        let of_broker = |kind: Kind, broker: BrokerId| RequestWire { broker: broker.0, ..of(kind) };
         match self.clone() {
             Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
                 RequestWire {
@@ -61,20 +62,19 @@ impl Request {
             }
             Request::CreateCoordinators => of(Kind::CreateCoordinators),
             Request::DrainBroker { broker, leaders_only, .. } => {
-                RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
+                RequestWire { leaders_only, ..of_broker(Kind::DrainBroker, broker) }
             }
-            Request::UndrainBroker { broker, .. } => {
-                RequestWire { broker: broker.0, ..of(Kind::UndrainBroker) }
-            }
-            Request::RemoveBroker { broker, .. } => {
-                RequestWire { broker: broker.0, ..of(Kind::RemoveBroker) }
-            }
+            Request::UndrainBroker { broker, .. } => of_broker(Kind::UndrainBroker, broker),
+            Request::RemoveBroker { broker, .. } => of_broker(Kind::RemoveBroker, broker),
             Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
             Request::ChangeAccess { change, .. } => {
                 RequestWire { access_change: Some(change.into()), ..of(Kind::ChangeAccess) }
             }
             Request::ChangeArchive { change, .. } => {
                 RequestWire { archive_change: Some(change), ..of(Kind::ChangeArchive) }
+            }
+            Request::ChangeSchedule { change, .. } => {
+                RequestWire { schedule_change: Some(*change), ..of(Kind::ChangeSchedule) }
             }
             Request::ChangeQueues(change) => {
                 RequestWire { queue_change: Some(change), ..of(Kind::ChangeQueues) }
@@ -155,6 +155,10 @@ impl Request {
             Kind::ChangeArchive => {
                 Request::ChangeArchive { change: wire.archive_change.unwrap_or_default(), validate_only }
             }
+            Kind::ChangeSchedule => Request::ChangeSchedule {
+                change: wire.schedule_change.unwrap_or_default().into(),
+                validate_only,
+            },
             Kind::ChangeQueues => Request::ChangeQueues(wire.queue_change.unwrap_or_default()),
             Kind::ConfigureBroker => {
                 Request::ConfigureBroker { change: wire.broker_configs.unwrap_or_default(), validate_only }

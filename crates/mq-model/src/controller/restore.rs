@@ -85,6 +85,10 @@ impl Restore {
     /// The command that ends this restore.
     pub fn finish(&self, saved: &Image) -> FinishRestore {
         let mut kept = Image { topology: Arc::clone(&saved.topology), ..Image::default() };
+        // A copy under another name must not act for the original.
+        let is_restored = |topic: &str| self.is_full() || (topic == self.topic && !self.is_renaming());
+        let schedules = saved.schedules.values().filter(|it| is_restored(&it.definition.topic));
+        kept.schedules = schedules.map(|schedule| (**schedule).clone()).collect();
         if self.is_full() {
             kept.next_producer_id = producer_id_after(saved, self.token);
             kept.access = Arc::clone(&saved.access);

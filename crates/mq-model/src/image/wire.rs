@@ -78,6 +78,7 @@ impl ImageWire {
             group_configs: image.group_configs.clone().into_iter().collect(),
             broker_configs: broker_configs.collect(),
             cuts: image.cuts.to_vec(),
+            schedules: image.schedules.values().map(|schedule| (**schedule).clone()).collect(),
             catalog: Some(Catalog::clone(&image.catalog)).filter(|catalog| *catalog != Catalog::default()),
             access: None,
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
@@ -121,6 +122,7 @@ impl TryFrom<ImageWire> for Image {
             group_configs: wire.group_configs.into_iter().collect(),
             broker_configs: Arc::new(broker_configs.collect()),
             cuts: Arc::new(wire.cuts),
+            schedules: wire.schedules.into_iter().collect(),
             catalog: Arc::new(wire.catalog.unwrap_or_default()),
             access: Arc::new(wire.access.unwrap_or_default().into()),
             #[cfg(mq_next_level)]

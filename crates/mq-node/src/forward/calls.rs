@@ -15,6 +15,7 @@ mod find_offset;
 mod get_bounds;
 mod group;
 mod history;
+mod last_ticks;
 mod mark;
 mod measure_disk;
 mod queue;
@@ -35,6 +36,7 @@ pub(crate) use find_leader::FindLeader;
 pub(crate) use find_offset::FindOffset;
 pub(crate) use get_bounds::GetBounds;
 pub use group::Group;
+pub use last_ticks::LastTicks;
 pub use mark::Mark;
 pub use measure_disk::MeasureDisk;
 pub use queue::Queue;
@@ -94,6 +96,7 @@ calls! {
     GetBounds: GetBounds => Bounds,
     Group: Group => Group,
     History: History => History,
+    LastTicks: LastTicks => LastTicks,
     Mark: Mark => Marked,
     MeasureDisk: DiskUse => DiskUse,
     Queue: Queue => Queue,

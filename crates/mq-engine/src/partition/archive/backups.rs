@@ -158,6 +158,7 @@ impl Archive {
                 end_offset: it.end_offset.0,
             });
             hold.saved.left_out = open.chain(aborted).collect();
+            hold.saved.ticks = log.ticks.for_backup();
             hold.saved.cut = Some(CutAt { term: term.0, end_offset, last_stable: log.last_stable.0 });
         }
         self.hold.insert(hold).saved.cut.map(Reply::Cut)

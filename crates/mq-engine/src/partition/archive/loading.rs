@@ -141,6 +141,7 @@ pub(crate) fn build_load(
         Request::Seal(mut seal) => {
             let unreadable = Error::Internal { what: "the idempotency keys in a backup cannot be read" };
             seal.keys = log.keys.news_in(&seal.keys).ok_or(unreadable)?.into();
+            seal.ticks.retain(|tick| log.ticks.get(&tick.schedule) != Some(tick));
             push_seal(seal, log, builder)
         }
         Request::Trim(offset) => {

@@ -16,6 +16,7 @@ pub(super) use loading::{Built, build_load, is_load, may_load};
 use super::TopicState;
 use super::keys::KeyTable;
 use super::producers::Transactions;
+use super::ticks::Ticks;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
@@ -46,6 +47,7 @@ pub(crate) struct LocalLog<'a> {
     pub(super) transactions: &'a Transactions,
     pub(super) queues: &'a QueueState,
     pub(super) keys: &'a KeyTable,
+    pub(super) ticks: &'a Ticks,
 }
 
 /// What one replica keeps for the archive.
