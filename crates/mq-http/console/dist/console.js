@@ -593,6 +593,34 @@ function assertUInt64String(value) {
 }
 
 // node_modules/@bufbuild/protobuf/dist/esm/reflect/scalar.js
+function scalarEquals(type, a5, b4) {
+  if (a5 === b4) {
+    return true;
+  }
+  if (type == ScalarType.BYTES) {
+    if (!(a5 instanceof Uint8Array) || !(b4 instanceof Uint8Array)) {
+      return false;
+    }
+    if (a5.length !== b4.length) {
+      return false;
+    }
+    for (let i4 = 0; i4 < a5.length; i4++) {
+      if (a5[i4] !== b4[i4]) {
+        return false;
+      }
+    }
+    return true;
+  }
+  switch (type) {
+    case ScalarType.UINT64:
+    case ScalarType.FIXED64:
+    case ScalarType.INT64:
+    case ScalarType.SFIXED64:
+    case ScalarType.SINT64:
+      return a5 == b4;
+  }
+  return false;
+}
 function scalarZeroValue(type, longAsString) {
   switch (type) {
     case ScalarType.STRING:
@@ -4619,6 +4647,177 @@ function assertExtendee(extension, message) {
   }
 }
 
+// node_modules/@bufbuild/protobuf/dist/esm/equals.js
+function equals(schema, a5, b4, options) {
+  if (a5.$typeName != schema.typeName || b4.$typeName != schema.typeName) {
+    return false;
+  }
+  if (a5 === b4) {
+    return true;
+  }
+  return reflectEquals(reflect(schema, a5), reflect(schema, b4), options);
+}
+function reflectEquals(a5, b4, opts) {
+  if (a5.desc.typeName === "google.protobuf.Any" && (opts === null || opts === void 0 ? void 0 : opts.unpackAny) == true) {
+    return anyUnpackedEquals(a5.message, b4.message, opts);
+  }
+  for (const f5 of a5.fields) {
+    if (!fieldEquals(f5, a5, b4, opts)) {
+      return false;
+    }
+  }
+  if ((opts === null || opts === void 0 ? void 0 : opts.unknown) == true && !unknownEquals(a5, b4, opts.registry)) {
+    return false;
+  }
+  if ((opts === null || opts === void 0 ? void 0 : opts.extensions) == true && !extensionsEquals(a5, b4, opts)) {
+    return false;
+  }
+  return true;
+}
+function fieldEquals(f5, a5, b4, opts) {
+  if (!a5.isSet(f5) && !b4.isSet(f5)) {
+    return true;
+  }
+  if (!a5.isSet(f5) || !b4.isSet(f5)) {
+    return false;
+  }
+  switch (f5.fieldKind) {
+    case "scalar":
+      return scalarEquals(f5.scalar, a5.get(f5), b4.get(f5));
+    case "enum":
+      return a5.get(f5) === b4.get(f5);
+    case "message":
+      return reflectEquals(a5.get(f5), b4.get(f5), opts);
+    case "map": {
+      const mapA = a5.get(f5);
+      const mapB = b4.get(f5);
+      const keys = [];
+      for (const k4 of mapA.keys()) {
+        if (!mapB.has(k4)) {
+          return false;
+        }
+        keys.push(k4);
+      }
+      for (const k4 of mapB.keys()) {
+        if (!mapA.has(k4)) {
+          return false;
+        }
+      }
+      for (const key of keys) {
+        const va = mapA.get(key);
+        const vb = mapB.get(key);
+        if (va === vb) {
+          continue;
+        }
+        switch (f5.mapKind) {
+          case "enum":
+            return false;
+          case "message":
+            if (!reflectEquals(va, vb, opts)) {
+              return false;
+            }
+            break;
+          case "scalar":
+            if (!scalarEquals(f5.scalar, va, vb)) {
+              return false;
+            }
+            break;
+        }
+      }
+      break;
+    }
+    case "list": {
+      const listA = a5.get(f5);
+      const listB = b4.get(f5);
+      if (listA.size != listB.size) {
+        return false;
+      }
+      for (let i4 = 0; i4 < listA.size; i4++) {
+        const va = listA.get(i4);
+        const vb = listB.get(i4);
+        if (va === vb) {
+          continue;
+        }
+        switch (f5.listKind) {
+          case "enum":
+            return false;
+          case "message":
+            if (!reflectEquals(va, vb, opts)) {
+              return false;
+            }
+            break;
+          case "scalar":
+            if (!scalarEquals(f5.scalar, va, vb)) {
+              return false;
+            }
+            break;
+        }
+      }
+      break;
+    }
+  }
+  return true;
+}
+function anyUnpackedEquals(a5, b4, opts) {
+  if (a5.typeUrl !== b4.typeUrl) {
+    return false;
+  }
+  const unpackedA = anyUnpack(a5, opts.registry);
+  const unpackedB = anyUnpack(b4, opts.registry);
+  if (unpackedA && unpackedB) {
+    const schema = opts.registry.getMessage(unpackedA.$typeName);
+    if (schema) {
+      return equals(schema, unpackedA, unpackedB, opts);
+    }
+  }
+  return scalarEquals(ScalarType.BYTES, a5.value, b4.value);
+}
+function unknownEquals(a5, b4, registry) {
+  function getTrulyUnknown(msg, registry2) {
+    var _a;
+    const u4 = (_a = msg.getUnknown()) !== null && _a !== void 0 ? _a : [];
+    return registry2 ? u4.filter((uf) => !registry2.getExtensionFor(msg.desc, uf.no)) : u4;
+  }
+  const unknownA = getTrulyUnknown(a5, registry);
+  const unknownB = getTrulyUnknown(b4, registry);
+  if (unknownA.length != unknownB.length) {
+    return false;
+  }
+  for (let i4 = 0; i4 < unknownA.length; i4++) {
+    const a6 = unknownA[i4];
+    const b5 = unknownB[i4];
+    if (a6.no != b5.no) {
+      return false;
+    }
+    if (a6.wireType != b5.wireType) {
+      return false;
+    }
+    if (!scalarEquals(ScalarType.BYTES, a6.data, b5.data)) {
+      return false;
+    }
+  }
+  return true;
+}
+function extensionsEquals(a5, b4, opts) {
+  function getSetExtensions(msg, registry) {
+    var _a;
+    return ((_a = msg.getUnknown()) !== null && _a !== void 0 ? _a : []).map((uf) => registry.getExtensionFor(msg.desc, uf.no)).filter((e4) => e4 != void 0).filter((e4, index, arr) => arr.indexOf(e4) === index);
+  }
+  const extensionsA = getSetExtensions(a5, opts.registry);
+  const extensionsB = getSetExtensions(b4, opts.registry);
+  if (extensionsA.length != extensionsB.length || extensionsA.some((e4) => !extensionsB.includes(e4))) {
+    return false;
+  }
+  for (const extension of extensionsA) {
+    const [containerA, field] = createExtensionContainer(extension, getExtension(a5.message, extension));
+    const [containerB] = createExtensionContainer(extension, getExtension(b4.message, extension));
+    if (!fieldEquals(field, containerA, containerB, opts)) {
+      return false;
+    }
+  }
+  return true;
+}
+
 // node_modules/@bufbuild/protobuf/dist/esm/wkt/json.js
 var timestampMsMin = /* @__PURE__ */ Date.parse("0001-01-01T00:00:00Z");
 var timestampMsMax = /* @__PURE__ */ Date.parse("9999-12-31T23:59:59Z");
@@ -6240,13 +6439,13 @@ var __asyncGenerator = function(thisArg, _arguments, generator) {
     if (g4[n3]) {
       i4[n3] = function(v4) {
         return new Promise(function(a5, b4) {
-          q3.push([n3, v4, a5, b4]) > 1 || resume(n3, v4);
+          q3.push([n3, v4, a5, b4]) > 1 || resume2(n3, v4);
         });
       };
       if (f5) i4[n3] = f5(i4[n3]);
     }
   }
-  function resume(n3, v4) {
+  function resume2(n3, v4) {
     try {
       step(g4[n3](v4));
     } catch (e4) {
@@ -6257,13 +6456,13 @@ var __asyncGenerator = function(thisArg, _arguments, generator) {
     r4.value instanceof __await ? Promise.resolve(r4.value.v).then(fulfill, reject) : settle(q3[0][2], r4);
   }
   function fulfill(value) {
-    resume("next", value);
+    resume2("next", value);
   }
   function reject(value) {
-    resume("throw", value);
+    resume2("throw", value);
   }
   function settle(f5, v4) {
-    if (f5(v4), q3.shift(), q3.length) resume(q3[0][0], q3[0][1]);
+    if (f5(v4), q3.shift(), q3.length) resume2(q3[0][0], q3[0][1]);
   }
 };
 var __asyncDelegator = function(o5) {
@@ -6336,13 +6535,13 @@ var __asyncGenerator2 = function(thisArg, _arguments, generator) {
     if (g4[n3]) {
       i4[n3] = function(v4) {
         return new Promise(function(a5, b4) {
-          q3.push([n3, v4, a5, b4]) > 1 || resume(n3, v4);
+          q3.push([n3, v4, a5, b4]) > 1 || resume2(n3, v4);
         });
       };
       if (f5) i4[n3] = f5(i4[n3]);
     }
   }
-  function resume(n3, v4) {
+  function resume2(n3, v4) {
     try {
       step(g4[n3](v4));
     } catch (e4) {
@@ -6353,13 +6552,13 @@ var __asyncGenerator2 = function(thisArg, _arguments, generator) {
     r4.value instanceof __await2 ? Promise.resolve(r4.value.v).then(fulfill, reject) : settle(q3[0][2], r4);
   }
   function fulfill(value) {
-    resume("next", value);
+    resume2("next", value);
   }
   function reject(value) {
-    resume("throw", value);
+    resume2("throw", value);
   }
   function settle(f5, v4) {
-    if (f5(v4), q3.shift(), q3.length) resume(q3[0][0], q3[0][1]);
+    if (f5(v4), q3.shift(), q3.length) resume2(q3[0][0], q3[0][1]);
   }
 };
 function createClient(service, transport2) {
@@ -7087,13 +7286,13 @@ var __asyncGenerator3 = function(thisArg, _arguments, generator) {
     if (g4[n3]) {
       i4[n3] = function(v4) {
         return new Promise(function(a5, b4) {
-          q3.push([n3, v4, a5, b4]) > 1 || resume(n3, v4);
+          q3.push([n3, v4, a5, b4]) > 1 || resume2(n3, v4);
         });
       };
       if (f5) i4[n3] = f5(i4[n3]);
     }
   }
-  function resume(n3, v4) {
+  function resume2(n3, v4) {
     try {
       step(g4[n3](v4));
     } catch (e4) {
@@ -7104,13 +7303,13 @@ var __asyncGenerator3 = function(thisArg, _arguments, generator) {
     r4.value instanceof __await3 ? Promise.resolve(r4.value.v).then(fulfill, reject) : settle(q3[0][2], r4);
   }
   function fulfill(value) {
-    resume("next", value);
+    resume2("next", value);
   }
   function reject(value) {
-    resume("throw", value);
+    resume2("throw", value);
   }
   function settle(f5, v4) {
-    if (f5(v4), q3.shift(), q3.length) resume(q3[0][0], q3[0][1]);
+    if (f5(v4), q3.shift(), q3.length) resume2(q3[0][0], q3[0][1]);
   }
 };
 var fetchOptions = {
@@ -7946,11 +8145,11 @@ var ResourceTypeSchema = /* @__PURE__ */ enumDesc(file_mq_v1_access_service, 2);
 var AccessService = /* @__PURE__ */ serviceDesc(file_mq_v1_access_service, 0);
 
 // src/gen/mq/v1/error_pb.ts
-var file_mq_v1_error = /* @__PURE__ */ fileDesc("ChFtcS92MS9lcnJvci5wcm90bxIFbXEudjEizgEKCUl0ZW1FcnJvchIiCgZyZWFzb24YASABKA4yEi5tcS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAIgASgJEjAKCG1ldGFkYXRhGAMgAygLMh4ubXEudjEuSXRlbUVycm9yLk1ldGFkYXRhRW50cnkSEQoJcmV0cmlhYmxlGAQgASgIEhYKDnJldHJ5X2FmdGVyX21zGAUgASgFGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASrdCwoLRXJyb3JSZWFzb24SHAoYRVJST1JfUkVBU09OX1VOU1BFQ0lGSUVEEAASIAocRVJST1JfUkVBU09OX0lOVkFMSURfUkVRVUVTVBABEiAKHEVSUk9SX1JFQVNPTl9VTkFVVEhFTlRJQ0FURUQQAhIaChZFUlJPUl9SRUFTT05fRk9SQklEREVOEAMSHgoaRVJST1JfUkVBU09OX1VOSU1QTEVNRU5URUQQBBIZChVFUlJPUl9SRUFTT05fSU5URVJOQUwQBRIbChdFUlJPUl9SRUFTT05fT1ZFUkxPQURFRBAGEh8KG0VSUk9SX1JFQVNPTl9RVU9UQV9FWENFRURFRBAHEiMKH0VSUk9SX1JFQVNPTl9SRVNQT05TRVNfTk9UX1JFQUQQCBIgChxFUlJPUl9SRUFTT05fU0VTU0lPTl9FWFBJUkVEEAkSGwoXRVJST1JfUkVBU09OX05PVF9MRUFERVIQChIaChZFUlJPUl9SRUFTT05fTk9fTEVBREVSEAsSIAocRVJST1JfUkVBU09OX09VVENPTUVfVU5LTk9XThAMEhoKFkVSUk9SX1JFQVNPTl9ESVNLX0ZVTEwQDRIcChhFUlJPUl9SRUFTT05fQ09SUlVQVF9MT0cQDhIeChpFUlJPUl9SRUFTT05fVU5LTk9XTl9UT1BJQxAUEiIKHkVSUk9SX1JFQVNPTl9VTktOT1dOX1BBUlRJVElPThAVEiIKHkVSUk9SX1JFQVNPTl9UT1BJQ19JRF9NSVNNQVRDSBAWEh0KGUVSUk9SX1JFQVNPTl9UT1BJQ19FWElTVFMQFxIfChtFUlJPUl9SRUFTT05fVU5LTk9XTl9CUk9LRVIQGBIgChxFUlJPUl9SRUFTT05fQkFUQ0hfVE9PX0xBUkdFEB4SHgoaRVJST1JfUkVBU09OX0NPUlJVUFRfQkFUQ0gQHxIjCh9FUlJPUl9SRUFTT05fRFVQTElDQVRFX1NFUVVFTkNFECASJgoiRVJST1JfUkVBU09OX09VVF9PRl9PUkRFUl9TRVFVRU5DRRAhEiEKHUVSUk9SX1JFQVNPTl9VTktOT1dOX1BST0RVQ0VSECISHQoZRVJST1JfUkVBU09OX0ZFTkNFRF9FUE9DSBAjEicKI0VSUk9SX1JFQVNPTl9VTkVYUEVDVEVEX05FWFRfT0ZGU0VUECQSIAocRVJST1JfUkVBU09OX1BBUlRMWV9BUFBFTkRFRBAlEiUKIUVSUk9SX1JFQVNPTl9UUkFOU0FDVElPTl9OT1RfT1BFThAmEiQKIEVSUk9SX1JFQVNPTl9PRkZTRVRfT1VUX09GX1JBTkdFECgSJQohRVJST1JfUkVBU09OX09GRlNFVF9OT1RfQVZBSUxBQkxFECkSHgoaRVJST1JfUkVBU09OX1VOS05PV05fR1JPVVAQMhIfChtFUlJPUl9SRUFTT05fVU5LTk9XTl9NRU1CRVIQMxIgChxFUlJPUl9SRUFTT05fR1JPVVBfTk9UX0VNUFRZEDQSJAogRVJST1JfUkVBU09OX0dST1VQX0tJTkRfTUlTTUFUQ0gQNRIgChxFUlJPUl9SRUFTT05fSU5TVEFOQ0VfSU5fVVNFEDYSJgoiRVJST1JfUkVBU09OX1JFQkFMQU5DRV9JTl9QUk9HUkVTUxA3EhoKFkVSUk9SX1JFQVNPTl9MT0NLX0xPU1QQPBIbChdFUlJPUl9SRUFTT05fUVVFVUVfRlVMTBA9Eh4KGkVSUk9SX1JFQVNPTl9VTktOT1dOX1FVRVVFED4SHQoZRVJST1JfUkVBU09OX1FVRVVFX0lOX1VTRRA/Eh0KGUVSUk9SX1JFQVNPTl9VTktOT1dOX1VTRVIQRhIcChhFUlJPUl9SRUFTT05fVVNFUl9FWElTVFMQRxIdChlFUlJPUl9SRUFTT05fVU5LTk9XTl9ST0xFEEgSHAoYRVJST1JfUkVBU09OX1JPTEVfRVhJU1RTEElCDlABWgptcS92MTttcXYxYgZwcm90bzM");
+var file_mq_v1_error = /* @__PURE__ */ fileDesc("ChFtcS92MS9lcnJvci5wcm90bxIFbXEudjEizgEKCUl0ZW1FcnJvchIiCgZyZWFzb24YASABKA4yEi5tcS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAIgASgJEjAKCG1ldGFkYXRhGAMgAygLMh4ubXEudjEuSXRlbUVycm9yLk1ldGFkYXRhRW50cnkSEQoJcmV0cmlhYmxlGAQgASgIEhYKDnJldHJ5X2FmdGVyX21zGAUgASgFGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASqADAoLRXJyb3JSZWFzb24SHAoYRVJST1JfUkVBU09OX1VOU1BFQ0lGSUVEEAASIAocRVJST1JfUkVBU09OX0lOVkFMSURfUkVRVUVTVBABEiAKHEVSUk9SX1JFQVNPTl9VTkFVVEhFTlRJQ0FURUQQAhIaChZFUlJPUl9SRUFTT05fRk9SQklEREVOEAMSHgoaRVJST1JfUkVBU09OX1VOSU1QTEVNRU5URUQQBBIZChVFUlJPUl9SRUFTT05fSU5URVJOQUwQBRIbChdFUlJPUl9SRUFTT05fT1ZFUkxPQURFRBAGEh8KG0VSUk9SX1JFQVNPTl9RVU9UQV9FWENFRURFRBAHEiMKH0VSUk9SX1JFQVNPTl9SRVNQT05TRVNfTk9UX1JFQUQQCBIgChxFUlJPUl9SRUFTT05fU0VTU0lPTl9FWFBJUkVEEAkSGwoXRVJST1JfUkVBU09OX05PVF9MRUFERVIQChIaChZFUlJPUl9SRUFTT05fTk9fTEVBREVSEAsSIAocRVJST1JfUkVBU09OX09VVENPTUVfVU5LTk9XThAMEhoKFkVSUk9SX1JFQVNPTl9ESVNLX0ZVTEwQDRIcChhFUlJPUl9SRUFTT05fQ09SUlVQVF9MT0cQDhIeChpFUlJPUl9SRUFTT05fVU5LTk9XTl9UT1BJQxAUEiIKHkVSUk9SX1JFQVNPTl9VTktOT1dOX1BBUlRJVElPThAVEiIKHkVSUk9SX1JFQVNPTl9UT1BJQ19JRF9NSVNNQVRDSBAWEh0KGUVSUk9SX1JFQVNPTl9UT1BJQ19FWElTVFMQFxIfChtFUlJPUl9SRUFTT05fVU5LTk9XTl9CUk9LRVIQGBIgChxFUlJPUl9SRUFTT05fQkFUQ0hfVE9PX0xBUkdFEB4SHgoaRVJST1JfUkVBU09OX0NPUlJVUFRfQkFUQ0gQHxIjCh9FUlJPUl9SRUFTT05fRFVQTElDQVRFX1NFUVVFTkNFECASJgoiRVJST1JfUkVBU09OX09VVF9PRl9PUkRFUl9TRVFVRU5DRRAhEiEKHUVSUk9SX1JFQVNPTl9VTktOT1dOX1BST0RVQ0VSECISHQoZRVJST1JfUkVBU09OX0ZFTkNFRF9FUE9DSBAjEicKI0VSUk9SX1JFQVNPTl9VTkVYUEVDVEVEX05FWFRfT0ZGU0VUECQSIAocRVJST1JfUkVBU09OX1BBUlRMWV9BUFBFTkRFRBAlEiUKIUVSUk9SX1JFQVNPTl9UUkFOU0FDVElPTl9OT1RfT1BFThAmEiQKIEVSUk9SX1JFQVNPTl9PRkZTRVRfT1VUX09GX1JBTkdFECgSJQohRVJST1JfUkVBU09OX09GRlNFVF9OT1RfQVZBSUxBQkxFECkSHgoaRVJST1JfUkVBU09OX1VOS05PV05fR1JPVVAQMhIfChtFUlJPUl9SRUFTT05fVU5LTk9XTl9NRU1CRVIQMxIgChxFUlJPUl9SRUFTT05fR1JPVVBfTk9UX0VNUFRZEDQSJAogRVJST1JfUkVBU09OX0dST1VQX0tJTkRfTUlTTUFUQ0gQNRIgChxFUlJPUl9SRUFTT05fSU5TVEFOQ0VfSU5fVVNFEDYSJgoiRVJST1JfUkVBU09OX1JFQkFMQU5DRV9JTl9QUk9HUkVTUxA3EhoKFkVSUk9SX1JFQVNPTl9MT0NLX0xPU1QQPBIbChdFUlJPUl9SRUFTT05fUVVFVUVfRlVMTBA9Eh4KGkVSUk9SX1JFQVNPTl9VTktOT1dOX1FVRVVFED4SHQoZRVJST1JfUkVBU09OX1FVRVVFX0lOX1VTRRA/EiEKHUVSUk9SX1JFQVNPTl9VTktOT1dOX1NDSEVEVUxFEEASHQoZRVJST1JfUkVBU09OX1VOS05PV05fVVNFUhBGEhwKGEVSUk9SX1JFQVNPTl9VU0VSX0VYSVNUUxBHEh0KGUVSUk9SX1JFQVNPTl9VTktOT1dOX1JPTEUQSBIcChhFUlJPUl9SRUFTT05fUk9MRV9FWElTVFMQSUIOUAFaCm1xL3YxO21xdjFiBnByb3RvMw");
 
 // src/gen/mq/v1/record_pb.ts
 var file_mq_v1_record = /* @__PURE__ */ fileDesc("ChJtcS92MS9yZWNvcmQucHJvdG8SBW1xLnYxIp8BCgZSZWNvcmQSEAoDa2V5GAEgASgMSACIAQESEgoFdmFsdWUYAiABKAxIAYgBARIeCgdoZWFkZXJzGAMgAygLMg0ubXEudjEuSGVhZGVyEi0KCXRpbWVzdGFtcBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGb2Zmc2V0GAUgASgDQgYKBF9rZXlCCAoGX3ZhbHVlIjMKBkhlYWRlchILCgNrZXkYASABKAkSEgoFdmFsdWUYAiABKAxIAIgBAUIICgZfdmFsdWUiRAoOVG9waWNQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhAKCHRvcGljX2lkGAMgASgMInMKCk9mZnNldFNwZWMSEAoGb2Zmc2V0GAEgASgDSAASKgoEdGltZRgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBIABIfCgZhbmNob3IYAyABKA4yDS5tcS52MS5BbmNob3JIAEIGCgRzcGVjImYKE1BhcnRpdGlvbk9mZnNldFNwZWMSLgoPdG9waWNfcGFydGl0aW9uGAEgASgLMhUubXEudjEuVG9waWNQYXJ0aXRpb24SHwoEc3BlYxgCIAEoCzIRLm1xLnYxLk9mZnNldFNwZWMiagoMR3JvdXBPZmZzZXRzEg0KBWdyb3VwGAEgASgJEhEKCW1lbWJlcl9pZBgCIAEoCRIUCgxtZW1iZXJfZXBvY2gYAyABKAUSIgoHb2Zmc2V0cxgEIAMoCzIRLm1xLnYxLk5leHRPZmZzZXQiUQoKTmV4dE9mZnNldBIuCg90b3BpY19wYXJ0aXRpb24YASABKAsyFS5tcS52MS5Ub3BpY1BhcnRpdGlvbhITCgtuZXh0X29mZnNldBgCIAEoAypICgZBbmNob3ISFgoSQU5DSE9SX1VOU1BFQ0lGSUVEEAASEwoPQU5DSE9SX0VBUkxJRVNUEAESEQoNQU5DSE9SX0xBVEVTVBACKpkBCgtDb21wcmVzc2lvbhIbChdDT01QUkVTU0lPTl9VTlNQRUNJRklFRBAAEhQKEENPTVBSRVNTSU9OX05PTkUQARIUChBDT01QUkVTU0lPTl9HWklQEAISFgoSQ09NUFJFU1NJT05fU05BUFBZEAMSEwoPQ09NUFJFU1NJT05fTFo0EAQSFAoQQ09NUFJFU1NJT05fWlNURBAFKk8KBEFja3MSFAoQQUNLU19VTlNQRUNJRklFRBAAEg0KCUFDS1NfTk9ORRABEg8KC0FDS1NfTEVBREVSEAISEQoNQUNLU19NQUpPUklUWRADKpkBCgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABITCg9EVVJBQklMSVRZX05PTkUQARIbChdEVVJBQklMSVRZX0xFQURFUl9GU1lOQxACEh4KGkRVUkFCSUxJVFlfTUFKT1JJVFlfTUVNT1JZEAMSHQoZRFVSQUJJTElUWV9NQUpPUklUWV9GU1lOQxAEKmAKC0JhdGNoRm9ybWF0EhwKGEJBVENIX0ZPUk1BVF9VTlNQRUNJRklFRBAAEhgKFEJBVENIX0ZPUk1BVF9SRUNPUkRTEAESGQoVQkFUQ0hfRk9STUFUX0tBRktBX1YyEAIqewoOSXNvbGF0aW9uTGV2ZWwSHwobSVNPTEFUSU9OX0xFVkVMX1VOU1BFQ0lGSUVEEAASJAogSVNPTEFUSU9OX0xFVkVMX1JFQURfVU5DT01NSVRURUQQARIiCh5JU09MQVRJT05fTEVWRUxfUkVBRF9DT01NSVRURUQQAkIOUAFaCm1xL3YxO21xdjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
-var RecordSchema = /* @__PURE__ */ messageDesc(file_mq_v1_record, 0);
+var HeaderSchema = /* @__PURE__ */ messageDesc(file_mq_v1_record, 1);
 var OffsetSpecSchema = /* @__PURE__ */ messageDesc(file_mq_v1_record, 3);
 
 // src/gen/mq/v1/admin_service_pb.ts
@@ -8006,6 +8205,11 @@ var DeathCause = /* @__PURE__ */ ((DeathCause2) => {
 })(DeathCause || {});
 var QueueService = /* @__PURE__ */ serviceDesc(file_mq_v1_queue_service, 0);
 
+// src/gen/mq/v1/schedule_service_pb.ts
+var file_mq_v1_schedule_service = /* @__PURE__ */ fileDesc("ChxtcS92MS9zY2hlZHVsZV9zZXJ2aWNlLnByb3RvEgVtcS52MSLeAQoIU2NoZWR1bGUSDAoEbmFtZRgBIAEoCRIMCgRjcm9uGAIgASgJEhAKCGV2ZXJ5X21zGAMgASgDEgwKBHpvbmUYBCABKAkSDQoFdG9waWMYBSABKAkSEAoDa2V5GAYgASgMSACIAQESEgoFdmFsdWUYByABKAxIAYgBARIeCgdoZWFkZXJzGAggAygLMg0ubXEudjEuSGVhZGVyEhMKC3NraXBfbWlzc2VkGAkgASgIEhoKEnNraXBfaWZfdW5maW5pc2hlZBgKIAEoCEIGCgRfa2V5QggKBl92YWx1ZSKTAgoMU2NoZWR1bGVJbmZvEiEKCHNjaGVkdWxlGAEgASgLMg8ubXEudjEuU2NoZWR1bGUSFQoNcmVjb3JkX2hpZGRlbhgCIAEoCBIRCglwYXJ0aXRpb24YAyABKAUSDgoGcGF1c2VkGAQgASgIEgwKBHVzZXIYBSABKAkSJAoIbGFzdF9ydW4YBiABKAsyEi5tcS52MS5TY2hlZHVsZVJ1bhIyCg5sYXN0X3NraXBfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoJbmV4dF90aW1lGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdwcm9ibGVtGAkgASgJIkcKC1NjaGVkdWxlUnVuEigKBHRpbWUYASABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg4KBm9mZnNldBgCIAEoAyJOChJTZXRTY2hlZHVsZVJlcXVlc3QSIQoIc2NoZWR1bGUYASABKAsyDy5tcS52MS5TY2hlZHVsZRIVCg12YWxpZGF0ZV9vbmx5GAIgASgIImYKE1NldFNjaGVkdWxlUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCBIPCgdjaGFuZ2VkGAIgASgIEi0KCW5leHRfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiWgoUTGlzdFNjaGVkdWxlc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDQoFdG9waWMYAyABKAkSDAoEbmFtZRgEIAEoCSJYChVMaXN0U2NoZWR1bGVzUmVzcG9uc2USJgoJc2NoZWR1bGVzGAEgAygLMhMubXEudjEuU2NoZWR1bGVJbmZvEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0ChRQYXVzZVNjaGVkdWxlUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnBhdXNlZBgCIAEoCCIXChVQYXVzZVNjaGVkdWxlUmVzcG9uc2UiIgoSUnVuU2NoZWR1bGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiVQoTUnVuU2NoZWR1bGVSZXNwb25zZRIuCg90b3BpY19wYXJ0aXRpb24YASABKAsyFS5tcS52MS5Ub3BpY1BhcnRpdGlvbhIOCgZvZmZzZXQYAiABKAMiJQoVRGVsZXRlU2NoZWR1bGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiKQoWRGVsZXRlU2NoZWR1bGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIMoQDCg9TY2hlZHVsZVNlcnZpY2USRAoLU2V0U2NoZWR1bGUSGS5tcS52MS5TZXRTY2hlZHVsZVJlcXVlc3QaGi5tcS52MS5TZXRTY2hlZHVsZVJlc3BvbnNlEkoKDUxpc3RTY2hlZHVsZXMSGy5tcS52MS5MaXN0U2NoZWR1bGVzUmVxdWVzdBocLm1xLnYxLkxpc3RTY2hlZHVsZXNSZXNwb25zZRJKCg1QYXVzZVNjaGVkdWxlEhsubXEudjEuUGF1c2VTY2hlZHVsZVJlcXVlc3QaHC5tcS52MS5QYXVzZVNjaGVkdWxlUmVzcG9uc2USRAoLUnVuU2NoZWR1bGUSGS5tcS52MS5SdW5TY2hlZHVsZVJlcXVlc3QaGi5tcS52MS5SdW5TY2hlZHVsZVJlc3BvbnNlEk0KDkRlbGV0ZVNjaGVkdWxlEhwubXEudjEuRGVsZXRlU2NoZWR1bGVSZXF1ZXN0Gh0ubXEudjEuRGVsZXRlU2NoZWR1bGVSZXNwb25zZUIOUAFaCm1xL3YxO21xdjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_mq_v1_record]);
+var ScheduleSchema = /* @__PURE__ */ messageDesc(file_mq_v1_schedule_service, 0);
+var ScheduleService = /* @__PURE__ */ serviceDesc(file_mq_v1_schedule_service, 0);
+
 // src/gen/mq/v1/search_service_pb.ts
 var file_mq_v1_search_service = /* @__PURE__ */ fileDesc("ChptcS92MS9zZWFyY2hfc2VydmljZS5wcm90bxIFbXEudjEisAMKDVNlYXJjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoBRIOCgZmaWx0ZXIYBCABKAkSIAoFc3RhcnQYBSABKAsyES5tcS52MS5PZmZzZXRTcGVjEh8KBHN0b3AYBiABKAsyES5tcS52MS5PZmZzZXRTcGVjEhkKDGxhc3Rfb2Zmc2V0cxgHIAEoA0gAiAEBEhsKE2J5X3JlY29yZF90aW1lc3RhbXAYCCABKAgSIgoGcmVzdW1lGAkgAygLMhIubXEudjEuU2VhcmNoUmFuZ2USEAoIYmFja3dhcmQYCiABKAgSDgoGZm9sbG93GAsgASgIEhMKC21heF9tYXRjaGVzGAwgASgDEhcKD21heF9maWVsZF9ieXRlcxgNIAEoBRIUCgxza2lwX2RlbGV0ZWQYDiABKAgSLgoPaXNvbGF0aW9uX2xldmVsGA8gASgOMhUubXEudjEuSXNvbGF0aW9uTGV2ZWwSFAoMcmVzdW1lX3Rva2VuGBAgASgJQg8KDV9sYXN0X29mZnNldHMiWwoLU2VhcmNoUmFuZ2USEQoJcGFydGl0aW9uGAEgASgFEhMKC2Zyb21fb2Zmc2V0GAIgASgDEhYKCXRvX29mZnNldBgDIAEoA0gAiAEBQgwKCl90b19vZmZzZXQi6AEKDlNlYXJjaFJlc3BvbnNlEiMKB21hdGNoZXMYASADKAsyEi5tcS52MS5TZWFyY2hNYXRjaBIQCgh0b3BpY19pZBgCIAEoDBIlCglyZW1haW5pbmcYAyADKAsyEi5tcS52MS5TZWFyY2hSYW5nZRIZChFyZW1haW5pbmdfb2Zmc2V0cxgEIAEoAxIXCg9zY2FubmVkX3JlY29yZHMYBSABKAMSFQoNc2Nhbm5lZF9ieXRlcxgGIAEoAxIXCg9za2lwcGVkX29mZnNldHMYByABKAMSFAoMcmVzdW1lX3Rva2VuGAggASgJImYKC1NlYXJjaE1hdGNoEhEKCXBhcnRpdGlvbhgBIAEoBRIdCgZyZWNvcmQYAiABKAsyDS5tcS52MS5SZWNvcmQSGAoQdmFsdWVfc2l6ZV9ieXRlcxgDIAEoBRILCgNjdXQYBCABKAgySAoNU2VhcmNoU2VydmljZRI3CgZTZWFyY2gSFC5tcS52MS5TZWFyY2hSZXF1ZXN0GhUubXEudjEuU2VhcmNoUmVzcG9uc2UwAUIOUAFaCm1xL3YxO21xdjFiBnByb3RvMw", [file_mq_v1_record]);
 var SearchService = /* @__PURE__ */ serviceDesc(file_mq_v1_search_service, 0);
@@ -8060,6 +8264,7 @@ var api = {
   group: createClient(GroupService, transport),
   producer: createClient(ProducerService, transport),
   queue: createClient(QueueService, transport),
+  schedule: createClient(ScheduleService, transport),
   search: createClient(SearchService, transport),
   stats: createClient(StatsService, transport),
   transaction: createClient(TransactionService, transport)
@@ -9195,6 +9400,9 @@ function localTime(ms) {
 function time(at2) {
   return at2 ? localTime(timestampMs(at2)).replace(localTime(Date.now()).slice(0, 11), "") : "\u2013";
 }
+function timeToSecond(at2) {
+  return time(at2).replace(/\.\d+$/, "");
+}
 function ago(at2) {
   return at2 ? `${duration(Math.max(0, Math.round((Date.now() - timestampMs(at2)) / 1e3)) * 1e3)} ago` : "\u2013";
 }
@@ -9347,6 +9555,7 @@ var PATHS = {
   Topics: "M2 4h12M2 8h12M2 12h7",
   Groups: "M6 2.5a2.25 2.25 0 1 0 .01 0M1.5 13.5a4.5 4 0 0 1 9 0M11 2.8a2.2 2.2 0 0 1 0 4M12.5 10a4 4 0 0 1 2 3.5",
   Queues: "M2 9l2-6h8l2 6v4H2zM2 9h3.5l1 1.5h3l1-1.5H14",
+  Schedules: "M8 2a6 6 0 1 0 .01 0M8 4.5V8l2.5 1.5",
   Routing: "M1.5 8H5c3 0 2-4 5-4h4M5 8c3 0 2 4 5 4h4M12 2l2 2-2 2M12 10l2 2-2 2",
   Transactions: "M5 2.5H2.5v11H5M11 2.5h2.5v11H11M5.5 8l2 2 3-4",
   Brokers: "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5",
@@ -9561,6 +9770,17 @@ async function check(change2, values) {
     return { values, problem: failureOf(error).message };
   }
 }
+function useEarlyEnter(values, isReady, apply) {
+  const entered = _2(void 0);
+  d2(() => {
+    if (!isReady || entered.current !== values) return;
+    entered.current = void 0;
+    apply();
+  });
+  return ({ key, target, isComposing }) => {
+    if (key === "Enter" && !isComposing && target instanceof HTMLInputElement) entered.current = values;
+  };
+}
 function ChangeDialog({ change: change2 }) {
   const fields = Object.entries(change2.fields ?? {});
   const [values, setValues] = s2(
@@ -9599,40 +9819,50 @@ function ChangeDialog({ change: change2 }) {
   };
   const name = change2.confirmName === void 0 ? void 0 : visible(change2.confirmName).trim();
   const isReady = checked?.values === values && !checked.problem && !isBusy && (name === void 0 || typedName.trim() === name);
-  return /* @__PURE__ */ a4(Dialog, { title: change2.title, onClose: close, children: /* @__PURE__ */ a4("form", { class: "stack", onSubmit: onSubmit(() => isReady && apply()), children: [
-    change2.text && /* @__PURE__ */ a4("p", { children: change2.text }),
-    fields.map(([key, field]) => /* @__PURE__ */ a4(
-      Input,
-      {
-        name: key,
-        field,
-        value: values[key] ?? "",
-        onChange: (value) => setValues({ ...values, [key]: value })
-      },
-      key
-    )),
-    checked?.preview,
-    (checked?.problem ?? problem) && /* @__PURE__ */ a4(Notice, { tone: "bad", children: checked?.problem ?? problem }),
-    checked?.command && /* @__PURE__ */ a4(Command, { line: checked.command }),
-    name !== void 0 && /* @__PURE__ */ a4(
-      Input,
-      {
-        name: "confirm",
-        field: { label: `${change2.lasting ?? "This"} cannot be undone. Type \u201C${name}\u201D to confirm` },
-        value: typedName,
-        onChange: setTypedName
-      }
-    ),
-    /* @__PURE__ */ a4("div", { class: "actions", children: [
-      checked?.problem && /* @__PURE__ */ a4("button", { type: "button", onClick: () => setValues({ ...values }), children: "Check again" }),
-      /* @__PURE__ */ a4("button", { type: "button", onClick: close, children: "Cancel" }),
-      /* @__PURE__ */ a4("button", { type: "submit", class: name === void 0 ? "primary" : "danger", disabled: !isReady, children: isBusy ? "Working\u2026" : change2.action })
-    ] })
-  ] }) });
+  const onKeyDown = useEarlyEnter(values, isReady, apply);
+  const isChecking = isComplete && checked?.values !== values;
+  return /* @__PURE__ */ a4(Dialog, { title: change2.title, onClose: close, children: /* @__PURE__ */ a4(
+    "form",
+    {
+      class: "stack",
+      onSubmit: onSubmit(() => isReady && apply()),
+      onKeyDown: change2.allowsEarlyEnter && isChecking && !isBusy ? onKeyDown : void 0,
+      children: [
+        change2.text && /* @__PURE__ */ a4("p", { children: change2.text }),
+        fields.map(([key, field]) => /* @__PURE__ */ a4(
+          Input,
+          {
+            name: key,
+            field,
+            value: values[key] ?? "",
+            onChange: (value) => setValues({ ...values, [key]: value })
+          },
+          key
+        )),
+        checked?.preview,
+        (checked?.problem ?? problem) && /* @__PURE__ */ a4(Notice, { tone: "bad", children: checked?.problem ?? problem }),
+        checked?.command && /* @__PURE__ */ a4(Command, { line: checked.command }),
+        name !== void 0 && /* @__PURE__ */ a4(
+          Input,
+          {
+            name: "confirm",
+            field: { label: `${change2.lasting ?? "This"} cannot be undone. Type \u201C${name}\u201D to confirm` },
+            value: typedName,
+            onChange: setTypedName
+          }
+        ),
+        /* @__PURE__ */ a4("div", { class: "actions", children: [
+          checked?.problem && /* @__PURE__ */ a4("button", { type: "button", onClick: () => setValues({ ...values }), children: "Check again" }),
+          /* @__PURE__ */ a4("button", { type: "button", onClick: close, children: "Cancel" }),
+          /* @__PURE__ */ a4("button", { type: "submit", class: name === void 0 ? "primary" : "danger", disabled: !isReady, children: isBusy ? "Working\u2026" : change2.action })
+        ] })
+      ]
+    }
+  ) });
 }
 function Input({
   name,
-  field: { label, hint, kind, options },
+  field: { label, hint, kind, options, perRow },
   value,
   onChange
 }) {
@@ -9652,7 +9882,8 @@ function Input({
     if (kind === "password") return /* @__PURE__ */ a4("input", { ...common, type: "password", autocomplete: "new-password" });
     return kind === "number" ? /* @__PURE__ */ a4("input", { ...common, type: "number", min: 0 }) : /* @__PURE__ */ a4("input", { ...common, autocomplete: "off", autocapitalize: "none" });
   };
-  return /* @__PURE__ */ a4("div", { class: kind === "number" || options ? "field half" : "field", children: [
+  const usualWidth = kind === "number" || options ? "half" : "";
+  return /* @__PURE__ */ a4("div", { class: `field ${perRow ? `one-of-${perRow}` : usualWidth}`, children: [
     /* @__PURE__ */ a4("label", { for: id, children: label }),
     control(),
     hint && /* @__PURE__ */ a4("small", { id: `${id}-hint`, children: hint })
@@ -10589,9 +10820,42 @@ function Connections() {
   ] }) });
 }
 
+// src/duration.ts
+var UNIT_MS = { d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 };
+var UNITS = {
+  y: "y|yrs?|years?",
+  mo: "mos?|months?",
+  w: "w|wks?|weeks?",
+  d: "d|days?",
+  h: "h|hrs?|hours?",
+  m: "m|mins?|minutes?",
+  s: "s|secs?|seconds?",
+  ms: "ms|msecs?|millis?|milliseconds?"
+};
+var PARTS = Object.entries(UNITS).map(([unit, names2]) => `(?:(?<${unit}>\\d+(?:\\.\\d+)?) *(?:${names2}),? *)?`);
+var PATTERN = new RegExp(`^${PARTS.join("")}$`);
+function parseDuration(typed) {
+  const amounts = typed.trim().match(PATTERN)?.groups ?? {};
+  const amount = (unit) => Number(amounts[unit] ?? 0);
+  const [years, months2, weeks, days2] = [amount("y"), amount("mo"), amount("w"), amount("d")];
+  const calendarMs = Date.UTC(2e3 + years, months2, 1 + 7 * weeks) - Date.UTC(2e3);
+  const restMs = Object.entries(UNIT_MS).reduce((sum, [unit, unitMs]) => sum + amount(unit) * unitMs, 0);
+  const ms = calendarMs + Number(restMs.toFixed(3));
+  if (ms > 0 && [ms, years, months2, weeks, days2].every(Number.isSafeInteger)) return ms;
+  throw new Error(`\u201C${typed}\u201D is not a valid duration. Enter one such as 90s, 1h 30m or 7d, with larger units first.`);
+}
+function durationWord(ms) {
+  let word2 = "";
+  let restMs = ms;
+  for (const [unit, unitMs] of Object.entries(UNIT_MS)) {
+    if (restMs >= unitMs) word2 += `${Math.floor(restMs / unitMs)}${unit}`;
+    restMs %= unitMs;
+  }
+  return word2;
+}
+
 // src/position.ts
 var POSITIONS = "start, end, an offset, -15m, or 2026-01-31 12:00";
-var UNIT_MS = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 var START = create(OffsetSpecSchema, { spec: { case: "anchor", value: 1 /* EARLIEST */ } });
 var END = create(OffsetSpecSchema, { spec: { case: "anchor", value: 2 /* LATEST */ } });
 function atTime(ms) {
@@ -10624,6 +10888,8 @@ var TONES = { [3 /* ERROR */]: "bad", [2 /* WARNING */]: "warn" };
 function linkOf(subject) {
   const [, topic, partition] = subject.match(/^([\w.-]+)\/(\d+)$/) ?? [];
   if (topic) return href(["topics", topic], { tab: "partitions", explain: partition });
+  const [, schedule] = subject.match(/^schedule (\S+)$/) ?? [];
+  if (schedule) return href(["schedules"], { name: schedule });
   return /^((broker \d+(, )?)+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : void 0;
 }
 function Finding({ code, subject, message, severity, since }) {
@@ -15910,6 +16176,63 @@ function Resolutions({ companion, handle, subject }) {
   )) });
 }
 
+// src/pages/queue_pause.tsx
+var PAUSED = "paused";
+var PAUSED_UNTIL_MS = "paused.until.ms";
+var SHOWN_END_MS_MAX = Date.UTC(9999);
+function pauseEnd(configs) {
+  const config = (key) => configs.find((it2) => it2.key === key)?.value;
+  const endMs = Number(config(PAUSED_UNTIL_MS));
+  if (config(PAUSED) === "true" || endMs > SHOWN_END_MS_MAX) return "it is resumed";
+  return endMs > Date.now() ? timeToSecond(timestampFromMs(endMs)) : void 0;
+}
+async function configure(queue, change2) {
+  await api.queue.describeQueue(queue);
+  await api.queue.configureQueue({ ...queue, ...change2 });
+}
+function pause(queue) {
+  const settings = (duration2) => duration2.trim() ? { [PAUSED_UNTIL_MS]: String(Date.now() + parseDuration(duration2)) } : { [PAUSED]: "true" };
+  propose({
+    title: `Pause the queue ${queue.topic} / ${queue.group}`,
+    action: "Pause",
+    text: "Nothing is delivered during the pause. Workers finish the jobs that they hold, and producers continue.",
+    fields: { duration: { label: "Duration", hint: "For example 90s or 1h 30m. Leave empty to pause until resumed." } },
+    lacksDryRun: true,
+    allowsEarlyEnter: true,
+    command: ({ duration: duration2 }) => mqctl(
+      "queue pause",
+      queue.topic,
+      queue.group,
+      flag("--for", duration2.trim() && durationWord(parseDuration(duration2)))
+    ),
+    run: ({ duration: duration2 }) => configure(queue, { set: settings(duration2) }),
+    done: () => "Paused the queue."
+  });
+}
+function resume(queue) {
+  propose({
+    title: `Resume the queue ${queue.topic} / ${queue.group}`,
+    action: "Resume",
+    text: "Records are delivered again.",
+    lacksDryRun: true,
+    command: () => mqctl("queue resume", queue.topic, queue.group),
+    run: () => configure(queue, { unset: [PAUSED, PAUSED_UNTIL_MS] }),
+    done: () => "Resumed the queue."
+  });
+}
+function PauseAction({ queue, configs }) {
+  if (pauseEnd(configs)) return /* @__PURE__ */ a4(Action, { label: "Resume", isPrimary: true, onClick: () => resume(queue) });
+  return /* @__PURE__ */ a4(Action, { label: "Pause", onClick: () => pause(queue) });
+}
+function PauseNotice({ configs }) {
+  const end = pauseEnd(configs);
+  return end ? /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
+    "This queue is paused, and delivers nothing until ",
+    end,
+    "."
+  ] }) : null;
+}
+
 // src/pages/queue_rates.tsx
 var LISTED_QUEUES_MAX = 1e3;
 function rate(perSecond2) {
@@ -16831,9 +17154,13 @@ function Queue({ topic, group }) {
       ] }),
       actions: polled.data && /* @__PURE__ */ a4($, { children: [
         /* @__PURE__ */ a4(SpanChoice, {}),
-        topic === ownTopic(topic) && /* @__PURE__ */ a4(Action, { label: "Delete", onClick: () => deleteQueue(queue) })
+        topic === ownTopic(topic) && /* @__PURE__ */ a4($, { children: [
+          /* @__PURE__ */ a4(PauseAction, { queue, configs: polled.data.configs }),
+          /* @__PURE__ */ a4(Action, { label: "Delete", onClick: () => deleteQueue(queue) })
+        ] })
       ] }),
       children: [
+        polled.data && /* @__PURE__ */ a4(PauseNotice, { configs: polled.data.configs }),
         /* @__PURE__ */ a4(
           Findings,
           {
@@ -19359,6 +19686,339 @@ function Routing() {
   );
 }
 
+// src/records/form.ts
+var [TEXT, HEX] = ["text", "hex"];
+var [EMPTY, NULL] = ["zero-length value", "null (tombstone)"];
+function fitsAsText({ key, value, headers }) {
+  const fits = (bytes2, changed) => {
+    const text = bytes2 ? asText(bytes2) : "";
+    return text !== void 0 && isReadable(text) && !changed.test(text);
+  };
+  return fits(value, /\r/) && [key, ...headers.map((header) => header.value)].every((bytes2) => fits(bytes2, /[\r\n]/));
+}
+function decode(text, encoding) {
+  return encoding === HEX ? fromHex(text) : new TextEncoder().encode(text);
+}
+function parseHeader(line, encoding) {
+  const [key, ...rest] = line.split("=");
+  return create(HeaderSchema, { key, value: rest.length > 0 ? decode(rest.join("="), encoding) : void 0 });
+}
+function contentForm(original = { value: new Uint8Array(), headers: [] }) {
+  const isText = fitsAsText(original);
+  const write = (bytes2) => (bytes2 && (isText ? asText(bytes2) : toHex(bytes2))) ?? "";
+  const lineOf = ({ key, value }) => key.replace(/[\r\n]/g, " ") + (value ? `=${write(value)}` : "");
+  const first = {
+    key: write(original.key),
+    value: write(original.value),
+    headers: original.headers.map(lineOf).join("\n"),
+    encoding: isText ? TEXT : HEX,
+    blank: original.value ? EMPTY : NULL
+  };
+  const readKey = ({ key, encoding }) => {
+    if (key === first.key) return original.key;
+    return key ? decode(key, encoding) : void 0;
+  };
+  const readValue2 = ({ value, encoding, blank }) => {
+    if (!value) return blank === EMPTY ? new Uint8Array() : void 0;
+    return value === first.value ? original.value : decode(value, encoding);
+  };
+  const readHeaders = ({ headers, encoding }) => {
+    if (headers === first.headers) return original.headers;
+    const lines = headers.split("\n").filter(Boolean);
+    return lines.map((line) => original.headers.find((it2) => lineOf(it2) === line) ?? parseHeader(line, encoding));
+  };
+  return {
+    fields: {
+      key: { label: "Key", value: first.key },
+      value: { label: "Value", kind: "lines", value: first.value },
+      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value pair per line." },
+      encoding: {
+        label: "Input encoding",
+        options: [TEXT, HEX],
+        value: first.encoding,
+        hint: "Unedited fields keep their bytes."
+      },
+      blank: { label: "Send an empty value as", options: [EMPTY, NULL], value: first.blank }
+    },
+    read: (values) => ({ key: readKey(values), value: readValue2(values), headers: readHeaders(values) })
+  };
+}
+
+// src/pages/schedule_command.ts
+function fitsInArguments(schedule) {
+  const hasPlainHeaders = schedule.headers.every(({ key, value }) => value && /^[^=\p{Cc}]+$/u.test(key));
+  return fitsAsText(schedule) && hasPlainHeaders && schedule.key?.length !== 0;
+}
+function withArguments(schedule) {
+  const text = (bytes2) => bytes2 && asText(bytes2);
+  return mqctl(
+    "schedule set",
+    schedule.name,
+    schedule.topic,
+    text(schedule.value) ?? [],
+    flag("--cron", schedule.cron),
+    flag("--zone", schedule.zone),
+    flag("--every", durationWord(Number(schedule.everyMs))),
+    flag("--key", text(schedule.key)),
+    schedule.headers.map(({ key, value }) => flag("--header", `${key}=${text(value)}`)),
+    flag("--skip-missed", schedule.skipMissed),
+    flag("--skip-if-unfinished", schedule.skipIfUnfinished)
+  );
+}
+function assignments(values) {
+  return Object.entries(values).filter(([, value]) => value !== void 0).map(([name, value]) => `${name} = ${JSON.stringify(value instanceof Uint8Array ? toHex(value) : value)}`);
+}
+function withStateFile(schedule) {
+  const definition = assignments({
+    name: schedule.name,
+    topic: schedule.topic,
+    cron: schedule.cron || void 0,
+    zone: schedule.zone || void 0,
+    every: durationWord(Number(schedule.everyMs)) || void 0,
+    skip_missed: schedule.skipMissed,
+    skip_if_unfinished: schedule.skipIfUnfinished,
+    key_hex: schedule.key,
+    value_hex: schedule.value
+  });
+  const headers = schedule.headers.map(({ key, value }) => `{ ${assignments({ key, value_hex: value }).join(", ")} }`);
+  const file = `schedules = [{ ${definition.join(", ")}, headers = [${headers.join(", ")}] }]`;
+  return `printf %s ${quoted(file)} | mqctl apply -`;
+}
+function setCommand(schedule) {
+  return fitsInArguments(schedule) ? withArguments(schedule) : withStateFile(schedule);
+}
+
+// src/pages/schedule_form.ts
+var [RUN_ONCE, RUN, SKIP] = ["run once", "run", "skip"];
+function scheduleForm(original) {
+  const content = contentForm(original);
+  const fields = {
+    cron: { label: "Cron expression", value: original?.cron, hint: "Such as 0 2 * * *", perRow: 3 },
+    zone: { label: "Time zone", value: original?.zone, hint: "For cron; UTC if empty", perRow: 3 },
+    every: {
+      label: "Or an interval",
+      value: durationWord(Number(original?.everyMs ?? 0)),
+      hint: "Such as 90s or 1h 30m",
+      perRow: 3
+    },
+    missed: {
+      label: "Ticks missed in an outage",
+      perRow: 2,
+      options: [RUN_ONCE, SKIP],
+      value: original?.skipMissed ? SKIP : RUN_ONCE
+    },
+    unfinished: {
+      label: "If the previous job is unfinished",
+      perRow: 2,
+      options: [RUN, SKIP],
+      value: original?.skipIfUnfinished ? SKIP : RUN
+    },
+    ...content.fields
+  };
+  const read = (values) => {
+    const cron = values.cron.trim();
+    const every = values.every.trim();
+    if (Boolean(cron) === Boolean(every)) throw new Error("Enter either a cron expression or an interval.");
+    return create(ScheduleSchema, {
+      name: original?.name,
+      topic: original?.topic,
+      cron,
+      everyMs: BigInt(every && parseDuration(every)),
+      zone: values.zone.trim(),
+      ...content.read(values),
+      skipMissed: values.missed === SKIP,
+      skipIfUnfinished: values.unfinished === SKIP
+    });
+  };
+  return { fields, read };
+}
+
+// src/pages/schedule_changes.tsx
+function listed(info) {
+  return { ...info, schedule: info.schedule ?? create(ScheduleSchema) };
+}
+async function ifUnchanged(shown, call) {
+  const { schedules } = await api.schedule.listSchedules({ name: shown.name });
+  const current = schedules[0]?.schedule;
+  if (!current) throw new Error(`The schedule ${shown.name} has been deleted.`);
+  if (!equals(ScheduleSchema, current, shown))
+    throw new Error(`The schedule ${shown.name} has changed since it was shown. Cancel, and review it first.`);
+  return call();
+}
+async function setIfNew(schedule, validateOnly) {
+  const dryRun = await api.schedule.setSchedule({ schedule, validateOnly: true });
+  if (!dryRun.created)
+    throw new Error(`The schedule ${schedule.name} already exists. Edit it, or choose another name.`);
+  return validateOnly ? dryRun : api.schedule.setSchedule({ schedule });
+}
+function previewNextRun({ nextTime }) {
+  return /* @__PURE__ */ a4(Notice, { tone: "good", children: nextTime ? `The next run is at ${timeToSecond(nextTime)}, in your time zone.` : "The schedule stays paused." });
+}
+function createSchedule() {
+  const { fields, read } = scheduleForm();
+  const named = (values) => ({
+    ...read(values),
+    name: values.name.trim(),
+    topic: values.topic.trim()
+  });
+  propose({
+    title: "Create a schedule",
+    action: "Create",
+    fields: {
+      name: { label: "Name", isRequired: true, perRow: 2 },
+      topic: { label: "Topic", isRequired: true, perRow: 2 },
+      ...fields
+    },
+    allowsEarlyEnter: true,
+    command: (values) => setCommand(named(values)),
+    run: (values, validateOnly) => setIfNew(named(values), validateOnly),
+    preview: previewNextRun,
+    done: ({ created }) => created ? "Created the schedule." : "Replaced a schedule that was created with this name at the same moment."
+  });
+}
+function editSchedule({ schedule, recordHidden }) {
+  if (recordHidden) {
+    tell(`Editing ${schedule.name} requires permission to read ${schedule.topic}, because its record is hidden.`);
+    return;
+  }
+  const { fields, read } = scheduleForm(schedule);
+  propose({
+    title: `Edit the schedule ${schedule.name}`,
+    action: "Save",
+    text: `Its records will be written to ${schedule.topic} with your permissions.`,
+    fields,
+    allowsEarlyEnter: true,
+    command: (values) => setCommand(read(values)),
+    run: (values, validateOnly) => ifUnchanged(schedule, () => api.schedule.setSchedule({ schedule: read(values), validateOnly })),
+    preview: previewNextRun,
+    done: () => `Saved ${schedule.name}.`
+  });
+}
+function pauseSchedule(schedule, paused) {
+  const action = paused ? "Pause" : "Resume";
+  propose({
+    title: `${action} the schedule ${schedule.name}`,
+    action,
+    text: "The ticks that pass during a pause never fire.",
+    lacksDryRun: true,
+    command: () => mqctl(`schedule ${action.toLowerCase()}`, schedule.name),
+    run: () => ifUnchanged(schedule, () => api.schedule.pauseSchedule({ name: schedule.name, paused })),
+    done: () => `${action}d ${schedule.name}.`
+  });
+}
+function runSchedule(schedule) {
+  propose({
+    title: `Run the schedule ${schedule.name} now`,
+    action: "Run now",
+    text: `Its record is appended to ${schedule.topic}. The next run does not move.`,
+    lacksDryRun: true,
+    command: () => mqctl("schedule run", schedule.name),
+    run: () => ifUnchanged(schedule, () => api.schedule.runSchedule({ name: schedule.name })),
+    done: ({ topicPartition, offset: offset2 }) => `Stored in partition ${topicPartition?.partition} at offset ${offset2}.`
+  });
+}
+function deleteSchedule(schedule) {
+  propose({
+    title: `Delete the schedule ${schedule.name}`,
+    action: "Delete",
+    text: `The records that it has appended stay in ${schedule.topic}.`,
+    confirmName: schedule.name,
+    lacksDryRun: true,
+    command: () => mqctl("schedule delete", schedule.name),
+    run: () => ifUnchanged(schedule, () => api.schedule.deleteSchedule({ name: schedule.name })),
+    done: () => `Deleted ${schedule.name}.`
+  });
+}
+
+// src/pages/schedules.tsx
+function Name({ schedule, paused, problem }) {
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4("strong", { children: schedule.name }),
+    " ",
+    paused && /* @__PURE__ */ a4(Badge, { tone: "warn", children: "paused" }),
+    /* @__PURE__ */ a4("p", { class: "muted", children: [
+      "to ",
+      /* @__PURE__ */ a4("a", { href: href(["topics", schedule.topic]), children: schedule.topic })
+    ] }),
+    problem && /* @__PURE__ */ a4("p", { children: [
+      /* @__PURE__ */ a4(Badge, { tone: "bad", children: "blocked" }),
+      " ",
+      problem
+    ] })
+  ] });
+}
+function Timing({ cron, zone, everyMs }) {
+  if (!cron) return /* @__PURE__ */ a4($, { children: [
+    "every ",
+    durationWord(Number(everyMs))
+  ] });
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4("code", { children: cron }),
+    /* @__PURE__ */ a4("p", { class: "muted", children: zone || "UTC" })
+  ] });
+}
+function LastRun({ schedule, partition, lastRun, lastSkipTime }) {
+  const link = lastRun && href(["topics", schedule.topic], { record: `${partition}/${lastRun.offset}` });
+  return /* @__PURE__ */ a4($, { children: [
+    link ? /* @__PURE__ */ a4("a", { href: link, children: timeToSecond(lastRun.time) }) : "\u2013",
+    lastSkipTime && /* @__PURE__ */ a4("p", { class: "notable", children: [
+      "skipped ",
+      ago(lastSkipTime)
+    ] })
+  ] });
+}
+function Actions(row) {
+  const { schedule, paused } = row;
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4(Action, { label: "Run", subject: schedule.name, onClick: () => runSchedule(schedule) }),
+    /* @__PURE__ */ a4(
+      Action,
+      {
+        label: paused ? "Resume" : "Pause",
+        subject: schedule.name,
+        onClick: () => pauseSchedule(schedule, !paused)
+      }
+    ),
+    /* @__PURE__ */ a4(Action, { label: "Edit", subject: schedule.name, onClick: () => editSchedule(row) }),
+    /* @__PURE__ */ a4(Action, { label: "Delete", subject: schedule.name, onClick: () => deleteSchedule(schedule) })
+  ] });
+}
+var COLUMNS5 = [
+  { title: "Schedule", style: "wrap roomy", cell: Name },
+  { title: "Timing", cell: (it2) => Timing(it2.schedule) },
+  { title: "Last run", cell: LastRun },
+  { title: "Next run", cell: (it2) => timeToSecond(it2.nextTime) },
+  { title: "", cell: Actions }
+];
+function Schedules() {
+  const filter = { name: param("name").trim(), topic: param("topic").trim() };
+  const empty = filter.name || filter.topic ? /* @__PURE__ */ a4(Empty, { title: "No schedules match", children: "Enter the complete name of a schedule or topic." }) : /* @__PURE__ */ a4(Empty, { title: "No schedules yet", children: "A schedule appends a record to a topic at set times or intervals." });
+  return /* @__PURE__ */ a4(
+    Page,
+    {
+      title: "Schedules",
+      detail: "Runs are shown in your time zone",
+      actions: /* @__PURE__ */ a4(Action, { label: "Create schedule", isPrimary: true, onClick: createSchedule }),
+      children: /* @__PURE__ */ a4(Card, { children: [
+        /* @__PURE__ */ a4("div", { class: "bar", children: [
+          /* @__PURE__ */ a4(ParamInput, { name: "name", label: "Exact name", isInstant: true }),
+          /* @__PURE__ */ a4(ParamInput, { name: "topic", label: "Exact topic", isInstant: true })
+        ] }),
+        /* @__PURE__ */ a4(
+          PagedTable,
+          {
+            columns: COLUMNS5,
+            rowKey: (it2) => it2.schedule.name,
+            empty,
+            load: (page, options) => api.schedule.listSchedules({ ...page, ...filter }, options).then((it2) => ({ ...it2, rows: it2.schedules.map(listed) }))
+          },
+          JSON.stringify(filter)
+        )
+      ] })
+    }
+  );
+}
+
 // src/records/reader.ts
 var PAGE_RECORDS = 50;
 var FIELD_BYTES_MAX2 = 4096;
@@ -19432,7 +20092,7 @@ var Reader2 = class {
         edges.map((edge) => edge.partition),
         [limit]
       );
-      const resume = edges.map(({ partition, fromOffset, toOffset = 0n }, index) => {
+      const resume2 = edges.map(({ partition, fromOffset, toOffset = 0n }, index) => {
         const edge = isBackward ? toOffset : fromOffset;
         const limit2 = limits[index]?.offset ?? edge;
         return {
@@ -19441,7 +20101,7 @@ var Reader2 = class {
           toOffset: !backward && limit2 > edge ? limit2 : edge
         };
       });
-      return { resume, backward };
+      return { resume: resume2, backward };
     };
     this.reading.value = BLANK;
     this.start();
@@ -19585,59 +20245,22 @@ function Histogram({ selection }) {
 }
 
 // src/records/produce.ts
-var [TEXT, HEX] = ["text", "hex"];
-var [EMPTY, NULL] = ["zero-length value", "null (tombstone)"];
-function toForm({ key, value, headers }) {
-  const fits = (bytes2, changed) => !bytes2 || asText(bytes2)?.search(changed) === -1;
-  const isText = fits(value, /\r/) && [key, ...headers.map((header) => header.value)].every((bytes2) => fits(bytes2, /[\r\n]/));
-  const write = (bytes2) => (bytes2 && (isText ? asText(bytes2) : toHex(bytes2))) ?? "";
-  return {
-    key: write(key),
-    value: write(value),
-    headers: headers.map((header) => header.value ? `${header.key}=${write(header.value)}` : header.key).join("\n"),
-    encoding: isText ? TEXT : HEX,
-    blank: value ? EMPTY : NULL
-  };
-}
-function fromForm({ key, value, headers, encoding, blank }) {
-  const read = (text) => encoding === HEX ? fromHex(text) : new TextEncoder().encode(text);
-  return create(RecordSchema, {
-    key: key ? read(key) : void 0,
-    value: value || blank === EMPTY ? read(value) : void 0,
-    headers: headers.split("\n").filter(Boolean).map((line) => {
-      const [key2, ...rest] = line.split("=");
-      return { key: key2, value: rest.length > 0 ? read(rest.join("=")) : void 0 };
-    })
-  });
-}
-function produce({ name, topicId }, after, copied = create(RecordSchema, { value: new Uint8Array() })) {
-  const first = toForm(copied);
-  const record = (form) => {
-    const isKept = (field) => form[field] === first[field] && form.encoding === first.encoding;
-    return {
-      ...fromForm({ ...form, headers: isKept("headers") ? "" : form.headers }),
-      ...isKept("key") && { key: copied.key },
-      ...isKept("headers") && { headers: copied.headers }
-    };
-  };
+function produce({ name, topicId }, after, copied) {
+  const { fields, read } = contentForm(copied);
   propose({
     title: `Produce to ${name}`,
     action: "Produce",
     lacksDryRun: true,
     fields: {
-      key: { label: "Key", value: first.key },
-      value: { label: "Value", kind: "lines", value: first.value },
-      headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value pair per line." },
-      partition: { label: "Partition", kind: "number", hint: "Leave empty to partition by key." },
-      encoding: { label: "Input encoding", options: [TEXT, HEX], value: first.encoding },
-      blank: { label: "Send an empty value as", options: [EMPTY, NULL], value: first.blank }
+      ...fields,
+      partition: { label: "Partition", kind: "number", hint: "Leave empty to partition by key." }
     },
-    command: (form) => `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,
+    command: (form) => `printf %s ${quoted(contentJson(read(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,
     run: (form) => api.producer.produce({
       topic: name,
       topicId,
       partition: form.partition ? Number(form.partition) : void 0,
-      records: [record(form)]
+      records: [read(form)]
     }),
     done: ({ partitions: [stored] }) => `Stored in partition ${stored?.topicPartition?.partition} at offset ${stored?.baseOffset}.`,
     after
@@ -20121,6 +20744,7 @@ var SECTIONS = [
   "Topics",
   "Groups",
   "Queues",
+  "Schedules",
   "Routing",
   "Transactions",
   "Brokers",
@@ -20200,6 +20824,8 @@ function View({ session }) {
       return name ? /* @__PURE__ */ a4(Group, { group: name }) : /* @__PURE__ */ a4(Groups, {});
     case "queues":
       return name && group ? /* @__PURE__ */ a4(Queue, { topic: name, group }) : /* @__PURE__ */ a4(Queues, {});
+    case "schedules":
+      return /* @__PURE__ */ a4(Schedules, {});
     case "routing":
       return /* @__PURE__ */ a4(Routing, {});
     case "transactions":

@@ -13,6 +13,7 @@ import { ExchangeService } from "./gen/mq/v1/exchange_service_pb";
 import { GroupService } from "./gen/mq/v1/group_service_pb";
 import { ProducerService } from "./gen/mq/v1/producer_service_pb";
 import { QueueService } from "./gen/mq/v1/queue_service_pb";
+import { ScheduleService } from "./gen/mq/v1/schedule_service_pb";
 import { SearchService } from "./gen/mq/v1/search_service_pb";
 import { StatsService } from "./gen/mq/v1/stats_service_pb";
 import { TransactionService } from "./gen/mq/v1/transaction_service_pb";
@@ -56,6 +57,7 @@ export const api = {
   group: createClient(GroupService, transport),
   producer: createClient(ProducerService, transport),
   queue: createClient(QueueService, transport),
+  schedule: createClient(ScheduleService, transport),
   search: createClient(SearchService, transport),
   stats: createClient(StatsService, transport),
   transaction: createClient(TransactionService, transport),

@@ -16,6 +16,7 @@ import { Overview } from "./pages/overview";
 import { Queue } from "./pages/queue";
 import { Queues } from "./pages/queues";
 import { Routing } from "./pages/routing";
+import { Schedules } from "./pages/schedules";
 import { Topic } from "./pages/topic";
 import { Topics } from "./pages/topics";
 import { Transactions } from "./pages/transactions";
@@ -32,6 +33,7 @@ const SECTIONS = [
   "Topics",
   "Groups",
   "Queues",
+  "Schedules",
   "Routing",
   "Transactions",
   "Brokers",
@@ -135,6 +137,8 @@ function View({ session }: { session: DescribeSessionResponse }): VNode {
       return name ? <Group group={name} /> : <Groups />;
     case "queues":
       return name && group ? <Queue topic={name} group={group} /> : <Queues />;
+    case "schedules":
+      return <Schedules />;
     case "routing":
       return <Routing />;
     case "transactions":

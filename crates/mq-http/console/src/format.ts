@@ -49,6 +49,11 @@ export function time(at: Timestamp | undefined): string {
   return at ? localTime(timestampMs(at)).replace(localTime(Date.now()).slice(0, 11), "") : "–";
 }
 
+/** Like `time`, without the milliseconds. */
+export function timeToSecond(at: Timestamp | undefined): string {
+  return time(at).replace(/\.\d+$/, "");
+}
+
 export function ago(at: Timestamp | undefined): string {
   return at ? `${duration(Math.max(0, Math.round((Date.now() - timestampMs(at)) / 1000)) * 1000)} ago` : "–";
 }

@@ -2,11 +2,11 @@
 
 import { create } from "@bufbuild/protobuf";
 import { timestampDate, timestampFromMs } from "@bufbuild/protobuf/wkt";
+import { UNIT_MS } from "./duration";
 import { localTime } from "./format";
 import { Anchor, type OffsetSpec, OffsetSpecSchema } from "./gen/mq/v1/record_pb";
 
 export const POSITIONS = "start, end, an offset, -15m, or 2026-01-31 12:00";
-const UNIT_MS: Record<string, number> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 export const START = create(OffsetSpecSchema, { spec: { case: "anchor", value: Anchor.EARLIEST } });
 export const END = create(OffsetSpecSchema, { spec: { case: "anchor", value: Anchor.LATEST } });

@@ -25,6 +25,8 @@ const VIEWS = [
   "groups/billing?tab=members",
   "queues",
   "queues/emails/mailers",
+  "queues/emails/mailers!Pause",
+  "schedules!Create schedule",
   "routing?exchange=shop&key=order.eu.express&trace=1",
   "transactions",
   "brokers",

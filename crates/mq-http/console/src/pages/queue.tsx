@@ -16,6 +16,7 @@ import { Plots, SpanChoice } from "../ui/plots";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { ownTopic } from "./decisions";
+import { PauseAction, PauseNotice } from "./queue_pause";
 import { QueueRates } from "./queue_rates";
 import { QueueRecords } from "./queue_records";
 import { DeadCount } from "./queues";
@@ -91,11 +92,17 @@ export function Queue({ topic, group }: QueueName): VNode {
         polled.data && (
           <>
             <SpanChoice />
-            {topic === ownTopic(topic) && <Action label="Delete" onClick={() => deleteQueue(queue)} />}
+            {topic === ownTopic(topic) && (
+              <>
+                <PauseAction queue={queue} configs={polled.data.configs} />
+                <Action label="Delete" onClick={() => deleteQueue(queue)} />
+              </>
+            )}
           </>
         )
       }
     >
+      {polled.data && <PauseNotice configs={polled.data.configs} />}
       {/* The dead letters themselves are below. */}
       <Findings
         polled={{ data: explained && { findings: explained.findings.filter((it) => it.code !== "DEAD_LETTERS") } }}

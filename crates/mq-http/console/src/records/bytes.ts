@@ -3,6 +3,8 @@
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import type { Record as StoredRecord } from "../gen/mq/v1/record_pb";
 
+export type Content = Pick<StoredRecord, "key" | "value" | "headers">;
+
 /** The text, if the bytes are UTF-8. With `isCut`, they may end in the middle of a character. */
 export function asText(bytes: Uint8Array, isCut = false): string | undefined {
   try {
@@ -30,7 +32,7 @@ function member(name: string, bytes: Uint8Array | undefined): Record<string, str
 }
 
 /** A record's key, value and headers, as `mqctl produce -f json` reads them. */
-export function contentJson({ key, value, headers }: StoredRecord): string {
+export function contentJson({ key, value, headers }: Content): string {
   return JSON.stringify({
     ...member("key", key),
     ...member("value", value),

@@ -3,7 +3,7 @@
 
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useLayoutEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { failureOf } from "../api";
 import { visible } from "../format";
 import { refresh } from "../poll";
@@ -21,6 +21,8 @@ export interface Field {
   isRequired?: boolean;
   kind?: "number" | "password" | "lines";
   options?: string[];
+  /** How many fields share its row. By default, only numbers and choices share one, as far as they fit. */
+  perRow?: 2 | 3;
 }
 
 export interface Change<Name extends string = string, Result = unknown> {
@@ -35,6 +37,8 @@ export interface Change<Name extends string = string, Result = unknown> {
   lasting?: string;
   /** The call has no `validateOnly`, so `run` is called only once. */
   lacksDryRun?: boolean;
+  /** Enter applies the change once its check has passed, even if pressed earlier. Not for previews that warn. */
+  allowsEarlyEnter?: boolean;
   command(values: Record<Name, string>): string;
   run(values: Record<Name, string>, validateOnly: boolean): Promise<Result>;
   preview?(result: Result): ComponentChildren;
@@ -114,6 +118,22 @@ async function check(change: Change, values: Values): Promise<Checked> {
   }
 }
 
+/**
+ * Browsers ignore Enter while the submit button is disabled, as it is for a moment after each keystroke. The returned
+ * handler remembers the key, and `apply` is called when the same values are ready.
+ */
+function useEarlyEnter(values: Values, isReady: boolean, apply: () => void): (event: KeyboardEvent) => void {
+  const entered = useRef<Values>(undefined);
+  useLayoutEffect(() => {
+    if (!isReady || entered.current !== values) return;
+    entered.current = undefined;
+    apply();
+  });
+  return ({ key, target, isComposing }) => {
+    if (key === "Enter" && !isComposing && target instanceof HTMLInputElement) entered.current = values;
+  };
+}
+
 function ChangeDialog({ change }: { change: Change }): VNode {
   const fields = Object.entries(change.fields ?? {});
   const [values, setValues] = useState<Values>(() =>
@@ -153,9 +173,15 @@ function ChangeDialog({ change }: { change: Change }): VNode {
   const name = change.confirmName === undefined ? undefined : visible(change.confirmName).trim();
   const isReady =
     checked?.values === values && !checked.problem && !isBusy && (name === undefined || typedName.trim() === name);
+  const onKeyDown = useEarlyEnter(values, isReady, apply);
+  const isChecking = isComplete && checked?.values !== values;
   return (
     <Dialog title={change.title} onClose={close}>
-      <form class="stack" onSubmit={onSubmit(() => isReady && apply())}>
+      <form
+        class="stack"
+        onSubmit={onSubmit(() => isReady && apply())}
+        onKeyDown={change.allowsEarlyEnter && isChecking && !isBusy ? onKeyDown : undefined}
+      >
         {change.text && <p>{change.text}</p>}
         {fields.map(([key, field]) => (
           <Input
@@ -197,7 +223,7 @@ function ChangeDialog({ change }: { change: Change }): VNode {
 
 function Input({
   name,
-  field: { label, hint, kind, options },
+  field: { label, hint, kind, options, perRow },
   value,
   onChange,
 }: {
@@ -234,8 +260,9 @@ function Input({
       <input {...common} autocomplete="off" autocapitalize="none" />
     );
   };
+  const usualWidth = kind === "number" || options ? "half" : "";
   return (
-    <div class={kind === "number" || options ? "field half" : "field"}>
+    <div class={`field ${perRow ? `one-of-${perRow}` : usualWidth}`}>
       <label for={id}>{label}</label>
       {control()}
       {hint && <small id={`${id}-hint`}>{hint}</small>}

@@ -14,6 +14,8 @@ const TONES: Partial<Record<Severity, Tone>> = { [Severity.ERROR]: "bad", [Sever
 function linkOf(subject: string): string | undefined {
   const [, topic, partition] = subject.match(/^([\w.-]+)\/(\d+)$/) ?? [];
   if (topic) return href(["topics", topic], { tab: "partitions", explain: partition });
+  const [, schedule] = subject.match(/^schedule (\S+)$/) ?? [];
+  if (schedule) return href(["schedules"], { name: schedule });
   return /^((broker \d+(, )?)+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : undefined;
 }
 
