@@ -28,6 +28,7 @@ const (
 	ErrUnauthenticated  Reason = "UNAUTHENTICATED"
 	ErrForbidden        Reason = "FORBIDDEN"
 	ErrUnknownTopic     Reason = "UNKNOWN_TOPIC"
+	ErrUnknownSchedule  Reason = "UNKNOWN_SCHEDULE"
 	ErrTooLarge         Reason = "BATCH_TOO_LARGE"
 	ErrQueueFull        Reason = "QUEUE_FULL"
 	ErrOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
@@ -137,7 +138,7 @@ func contextError(ctx context.Context, last *Error) *Error {
 }
 
 func refusal(reason Reason, message string, isRetriable bool, retryAfterMs int) *Error {
-	// Every request of this package is safe to repeat, so these reasons are transient too.
+	// Every request of this package except RunSchedule is safe to repeat, so these reasons are transient too.
 	isRepeatable := reason == ErrOutcomeUnknown || reason == errSessionExpired || reason == errResponsesNotRead
 	return &Error{
 		Reason:         reason,

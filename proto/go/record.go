@@ -159,16 +159,21 @@ func (o *outgoing) setHeader(key string, number int64) *Error {
 }
 
 func receivedRecord(from *mqv1.TopicPartition, message *mqv1.Record) Record {
-	record := Record{
+	return Record{
 		Key:       message.Key,
 		Value:     message.Value,
+		Headers:   receivedHeaders(message.Headers),
 		Timestamp: message.Timestamp.AsTime(),
 		Position:  Position{Topic: from.Topic, Partition: int(from.Partition), Offset: message.Offset},
 	}
-	for _, header := range message.Headers {
-		record.Headers = append(record.Headers, Header{Key: header.Key, Value: header.Value})
+}
+
+func receivedHeaders(messages []*mqv1.Header) []Header {
+	var headers []Header
+	for _, header := range messages {
+		headers = append(headers, Header{Key: header.Key, Value: header.Value})
 	}
-	return record
+	return headers
 }
 
 // A Start says where reading begins. The zero value is [Earliest].

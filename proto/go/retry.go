@@ -36,6 +36,8 @@ type retry struct {
 	timeout   time.Duration
 	// isLongLived keeps unary calls off the connection for sends. Streams never use that.
 	isLongLived bool
+	// isAtMostOnce ends the attempts as soon as one may have been carried out.
+	isAtMostOnce bool
 	// connection is that of the latest stream, from when that begins to open. Other goroutines may read it.
 	connection atomic.Pointer[connection]
 }
@@ -55,12 +57,15 @@ func (c *Client) newLongRetry() *retry {
 
 // call repeats a request until it succeeds, fails for good, or Config.Timeout has passed.
 func (c *Client) call(ctx context.Context, method string, request, response any) *Error {
-	limited, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	return c.newRetry().call(ctx, method, request, response)
+}
+
+func (r *retry) call(ctx context.Context, method string, request, response any) *Error {
+	limited, cancel := context.WithTimeout(ctx, r.client.config.Timeout)
 	defer cancel()
 
-	retry := c.newRetry()
-	attempt := func() *Error { return retry.attempt(limited, method, request, response) }
-	return retry.repeat(ctx, limited, attempt(), attempt)
+	attempt := func() *Error { return r.attempt(limited, method, request, response) }
+	return r.repeat(ctx, limited, attempt(), attempt)
 }
 
 // repeat continues after a first attempt with the result err. limited is the caller's ctx with the client's timeout.
@@ -72,7 +77,8 @@ func (r *retry) repeat(ctx, limited context.Context, err *Error, attempt func() 
 		if !err.Transient {
 			return err
 		}
-		if !r.wait(limited) || limited.Err() != nil {
+		isFinal := isInDoubt && r.isAtMostOnce
+		if isFinal || !r.wait(limited) || limited.Err() != nil {
 			if ctx.Err() != nil {
 				return contextError(ctx, err)
 			}

@@ -11,8 +11,9 @@ use mq_proto::v1::{
     backup_service_client::BackupServiceClient, cluster_service_client::ClusterServiceClient,
     consumer_service_client::ConsumerServiceClient, exchange_service_client::ExchangeServiceClient,
     group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
-    queue_service_client::QueueServiceClient, search_service_client::SearchServiceClient,
-    stats_service_client::StatsServiceClient, transaction_service_client::TransactionServiceClient,
+    queue_service_client::QueueServiceClient, schedule_service_client::ScheduleServiceClient,
+    search_service_client::SearchServiceClient, stats_service_client::StatsServiceClient,
+    transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -184,6 +185,7 @@ impl Connection {
         stats: StatsServiceClient,
         group: GroupServiceClient,
         queue: QueueServiceClient,
+        schedule: ScheduleServiceClient,
         consumer: ConsumerServiceClient,
     }
 

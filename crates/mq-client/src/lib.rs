@@ -136,6 +136,7 @@ mod producer;
 mod queue_consumer;
 mod queues;
 mod reader;
+mod schedules;
 mod search;
 mod security;
 mod shared_calls;

@@ -22,6 +22,8 @@ export interface Method<Request, Response> {
   path: string;
   requestSerialize: (request: Request) => Buffer;
   responseDeserialize: (bytes: Buffer) => Response;
+  /** @internal Ends the attempts as soon as one may have been carried out. */
+  isAtMostOnce?: boolean;
 }
 
 export class Brokers {
@@ -52,7 +54,8 @@ export class Brokers {
 
       signal?.throwIfAborted();
       isInDoubt ||= result.outcomeUnknown;
-      if (!result.transient || performance.now() + retry.pauseMs >= deadline) throw result.withOutcome(isInDoubt);
+      const mayRepeat = result.transient && !(isInDoubt && method.isAtMostOnce);
+      if (!mayRepeat || performance.now() + retry.pauseMs >= deadline) throw result.withOutcome(isInDoubt);
       await retry.wait(signal);
     }
   }

@@ -24,6 +24,16 @@ import {
   type SendOptions,
   type Write,
 } from "./records.js";
+import {
+  deleteSchedule,
+  listSchedules,
+  runSchedule,
+  type Schedule,
+  type ScheduleChange,
+  type ScheduleInfo,
+  setPaused,
+  setSchedule,
+} from "./schedules.js";
 import { type Settler, settleBoth } from "./send.js";
 import { Sender } from "./sender.js";
 import { Topic } from "./topic.js";
@@ -188,6 +198,38 @@ export class Client {
 
   async partitionCount(topic: string): Promise<number> {
     return required((await this.#brokers.call(AdminServiceService.describeTopic, { topic })).topic).partitionCount;
+  }
+
+  /**
+   * Creates a schedule, or replaces the one with its name. An identical schedule keeps its ticks, and a paused one stays paused,
+   * so every replica of a program may call this at startup.
+   */
+  setSchedule(schedule: Schedule): Promise<ScheduleChange> {
+    return setSchedule(this.#brokers, schedule);
+  }
+
+  /** Lists the schedules of one topic or of all, in the order of their names. */
+  listSchedules(topic = ""): Promise<ScheduleInfo[]> {
+    return listSchedules(this.#brokers, topic);
+  }
+
+  /** Pauses a schedule. The ticks that pass during the pause never fire. */
+  pauseSchedule(name: string): Promise<void> {
+    return setPaused(this.#brokers, name, { paused: true });
+  }
+
+  resumeSchedule(name: string): Promise<void> {
+    return setPaused(this.#brokers, name, { paused: false });
+  }
+
+  /** Appends the record of a schedule now, even if it is paused. The call is not retried after an unknown outcome. */
+  runSchedule(name: string): Promise<Position> {
+    return runSchedule(this.#brokers, name);
+  }
+
+  /** Deletes a schedule, and resolves to whether it existed. The records that it has appended stay. */
+  deleteSchedule(name: string): Promise<boolean> {
+    return deleteSchedule(this.#brokers, name);
   }
 
   /** Makes any unary call of the stubs in `mq-client/v1/*`, such as `AdminServiceService.listTopics`. It is not retried. */

@@ -6,7 +6,7 @@ import { ErrorReason, type ItemError } from "./generated/mq/v1/error.js";
 
 /** The codes with which gRPC or a proxy says that a broker was not reached, or has gone. */
 const TRANSPORT_CODES = new Set(["UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED"]);
-/** Every request of this package is safe to repeat, so these reasons are transient although the broker does not say so. */
+/** Every request but `runSchedule` is safe to repeat, so these reasons are transient although the broker does not say so. */
 const REPEATABLE_REASONS = new Set(["OUTCOME_UNKNOWN", "SESSION_EXPIRED", "RESPONSES_NOT_READ"]);
 /** How grpc-js reports a call that never had a connection. */
 const NOT_SENT = /^(No connection established|Name resolution failed)/;

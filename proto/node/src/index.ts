@@ -10,5 +10,6 @@ export type { BatchHandler } from "./process.js";
 export type { ReadOptions } from "./reader.js";
 export type { Data, Header, OutgoingRecord, Position, ReceivedRecord, SendOptions, Start, Write } from "./records.js";
 export { type ErrorHandler, RecordError, type Recovery } from "./recovery.js";
+export type { Schedule, ScheduleChange, ScheduleInfo } from "./schedules.js";
 export type { TlsOptions } from "./tls.js";
 export { type AbortKind, type Job, JobAborted, type JobHandler, Postpone, Reject, RetryAfter, type WorkOptions } from "./work.js";

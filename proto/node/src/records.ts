@@ -129,9 +129,13 @@ export function received(from: TopicPartition, message: Message): ReceivedRecord
     offset: message.offset,
     key: message.key ?? null,
     value: message.value ?? null,
-    headers: message.headers.map(({ key, value }) => ({ key, value: value ?? null })),
+    headers: receivedHeaders(message.headers),
     timestamp: required(message.timestamp),
   };
+}
+
+export function receivedHeaders(headers: Message["headers"]): Header[] {
+  return headers.map(({ key, value }) => ({ key, value: value ?? null }));
 }
 
 export function positionText({ topic, partition, offset }: Position): string {

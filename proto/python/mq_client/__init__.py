@@ -12,6 +12,7 @@ from ._job import FencingToken, Job, Signal
 from ._messages import Batch, Record, Stored
 from ._producer import AsyncProducer, Producer
 from ._record_errors import DeadLetter, HandlerError, Retry, Skip, Stop
+from ._schedules import ScheduleChange, ScheduleInfo, ScheduleRun
 from ._worker import AsyncWorker, Worker
 
 __all__ = [
@@ -32,6 +33,9 @@ __all__ = [
     "Queue",
     "Record",
     "Retry",
+    "ScheduleChange",
+    "ScheduleInfo",
+    "ScheduleRun",
     "Sent",
     "Signal",
     "Skip",

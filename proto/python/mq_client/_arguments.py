@@ -35,6 +35,16 @@ def long_milliseconds(name: str, seconds: float) -> int:
     return math.ceil(seconds * 1000)
 
 
+def exact_milliseconds(name: str, seconds: float) -> int:
+    """For an interval, which would drift if it were rounded. Only the error of floating-point arithmetic is dropped."""
+    if not isinstance(seconds, (int, float)):
+        raise TypeError(f"{name} is {seconds!r}; expected a number of seconds")
+    count = seconds * 1000
+    if not 0 < count < 2**63 or abs(count - round(count)) > 4 * math.ulp(count):
+        raise ValueError(f"{name} is {seconds} seconds; expected a positive whole number of milliseconds")
+    return round(count)
+
+
 def deadline_after(timeout: float | None) -> float:
     if timeout is None:
         return math.inf

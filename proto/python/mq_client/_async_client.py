@@ -11,22 +11,23 @@ from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from . import _calls
+from . import _calls, _schedules
 from ._arguments import topic_names
 from ._background import begin_closing_all
 from ._batches import BatchMember
 from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
-from ._deliveries import resolve_in_loop
+from ._deliveries import Sent, resolve_in_loop
 from ._errors import Error, of_status
 from ._hooks import HandlerHook, SendHook
 from ._jobs import Jobs
 from ._member import RecordMember
-from ._messages import Batch, Record, Records, Stored, queue_headers
+from ._messages import Batch, Record, Records, Sendable, Stored, queue_headers
 from ._outbox import Outbox
 from ._position import fix_at_end
 from ._processor import Processor
-from ._producer import AsyncProducer
+from ._producer import AsyncProducer, Headers
+from ._schedules import ScheduleChange, ScheduleInfo
 from ._settings import FilePath, Settings
 from ._worker import AsyncWorker
 
@@ -157,6 +158,38 @@ class AsyncClient:
         auto_accept: bool | None = None,
     ) -> AsyncWorker:
         return AsyncWorker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
+
+    async def schedule(
+        self,
+        name: str,
+        cron: str | None = None,
+        *,
+        every: float | None = None,
+        zone: str | None = None,
+        topic: str,
+        value: Sendable | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        skip_missed: bool = False,
+        skip_if_unfinished: bool = False,
+    ) -> ScheduleChange:
+        call = _schedules.define(name, cron, every, zone, topic, value, key, headers, skip_missed, skip_if_unfinished)
+        return await self._call(call)
+
+    async def list_schedules(self, topic: str | None = None) -> list[ScheduleInfo]:
+        return [info for page in _schedules.pages(topic) for info in await self._call(page)]
+
+    async def pause_schedule(self, name: str) -> None:
+        await self._call(_schedules.pause(name, paused=True))
+
+    async def resume_schedule(self, name: str) -> None:
+        await self._call(_schedules.pause(name, paused=False))
+
+    async def run_schedule(self, name: str) -> Sent:
+        return await self._call(_schedules.run(name))
+
+    async def delete_schedule(self, name: str) -> bool:
+        return await self._call(_schedules.delete(name))
 
     async def close(self) -> None:
         channels = self._brokers.close()

@@ -233,7 +233,8 @@ class Attempts:
         self._brokers.note_failure(broker, error, self._backoff)
 
         pause = self._backoff.pause
-        if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
+        may_repeat = error.may_pass and (self._call.is_idempotent or not self._is_in_doubt)
+        if not may_repeat or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
             # Programs catch the exceptions of their own token functions.
             is_from_program = error.reason == TOKEN_FAILED and not self._is_in_doubt
             raise (error.__cause__ if is_from_program and error.__cause__ else error) from None

@@ -21,7 +21,9 @@ _KEY_WITH_PARTITION = re.compile(r"mq-partition-([0-9]{1,9})-[0-9a-f]{32}")
 
 
 class Call[T]:
-    def __init__(self, method: str, request: Any, result: Callable[[Any], T], wait: float = 0.0) -> None:
+    def __init__(
+        self, method: str, request: Any, result: Callable[[Any], T], wait: float = 0.0, *, is_idempotent: bool = True
+    ) -> None:
         self.method = method
         #: Encoded at once, so that `process` does it while the call before is under way.
         self.request: bytes = request.SerializeToString()
@@ -29,6 +31,8 @@ class Call[T]:
         self.result = result
         #: How long the broker may hold the call, in seconds.
         self.wait = wait
+        #: False if the call must not be repeated once an attempt may have been carried out.
+        self.is_idempotent = is_idempotent
         self.headers: list[tuple[str, str]] = []
         self.idempotency_key: str | None = getattr(request, "idempotency_key", None)
 

@@ -8,22 +8,23 @@ from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from . import _calls
+from . import _calls, _schedules
 from ._arguments import topic_names
 from ._background import begin_closing_all, close_all
 from ._batches import BatchMember
 from ._brokers import Brokers
 from ._consumer import Consumer
-from ._deliveries import resolve
+from ._deliveries import Sent, resolve
 from ._errors import Error
 from ._hooks import HandlerHook, SendHook
 from ._jobs import Jobs
 from ._member import RecordMember
-from ._messages import Batch, Record, Records, Stored, queue_headers
+from ._messages import Batch, Record, Records, Sendable, Stored, queue_headers
 from ._outbox import Outbox
 from ._position import fix_at_end
 from ._processor import Processor
-from ._producer import Producer
+from ._producer import Headers, Producer
+from ._schedules import ScheduleChange, ScheduleInfo
 from ._settings import FilePath, Settings
 from ._worker import Worker
 
@@ -199,6 +200,49 @@ class Client:
         `run` or with `auto_accept=False`, it is how long the process may be frozen.
         """
         return Worker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
+
+    def schedule(
+        self,
+        name: str,
+        cron: str | None = None,
+        *,
+        every: float | None = None,
+        zone: str | None = None,
+        topic: str,
+        value: Sendable | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        skip_missed: bool = False,
+        skip_if_unfinished: bool = False,
+    ) -> ScheduleChange:
+        """Has the cluster append a record exactly once at each tick of `cron` in the IANA time `zone`, or `every` so many seconds.
+
+        This replaces the schedule with this name. An identical one keeps its ticks, and a paused one stays paused, so every
+        replica of a program may call this at startup. After an outage, the last missed tick fires, unless `skip_missed` is set.
+        `skip_if_unfinished` skips a tick while a queue of the topic has not finished the previous job.
+        """
+        call = _schedules.define(name, cron, every, zone, topic, value, key, headers, skip_missed, skip_if_unfinished)
+        return self._brokers.call(call)
+
+    def list_schedules(self, topic: str | None = None) -> list[ScheduleInfo]:
+        """The schedules of one topic or of all, in the order of their names."""
+        return [info for page in _schedules.pages(topic) for info in self._brokers.call(page)]
+
+    def pause_schedule(self, name: str) -> None:
+        """Pauses a schedule. The ticks that pass during the pause never fire."""
+        self._brokers.call(_schedules.pause(name, paused=True))
+
+    def resume_schedule(self, name: str) -> None:
+        """Resumes a paused schedule."""
+        self._brokers.call(_schedules.pause(name, paused=False))
+
+    def run_schedule(self, name: str) -> Sent:
+        """Appends the record of a schedule now, even if it is paused. The call is not retried after an unknown outcome."""
+        return self._brokers.call(_schedules.run(name))
+
+    def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule, and returns whether it existed. The records that it has appended stay."""
+        return self._brokers.call(_schedules.delete(name))
 
     def close(self) -> None:
         """Closes the client with its consumers, workers and producers, which ends the loops of all threads."""

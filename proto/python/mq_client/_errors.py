@@ -10,7 +10,7 @@ log = logging.getLogger("mq_client")
 
 #: The codes with which gRPC or a proxy says that a broker was not reached, or has gone.
 _TRANSPORT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED"}
-#: The reasons that pass although the broker does not call them retriable. All calls of this package may be repeated.
+#: The reasons that pass although the broker does not call them retriable. All calls but `run_schedule` may be repeated.
 _PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ", "SESSION_EXPIRED"}
 #: How grpcio reports a call that never had a connection.
 _NOT_SENT_DETAILS = ("failed to connect to all addresses", "DNS resolution failed")

@@ -49,7 +49,7 @@ class Producer:
 
         `value` may be a record that was received. `delay`, `ttl` and `priority` take effect only in queues.
         """
-        record, key = _encode(value, key, headers, partition)
+        record, key = encode_record(value, key, headers, partition)
         if delay is not None or ttl is not None or priority is not None:
             record = _with_headers(record, queue_headers(delay, ttl, priority))
         outbox = self._outbox
@@ -118,7 +118,7 @@ class AsyncProducer:
         ttl: float | None = None,
         priority: int | None = None,
     ) -> Coroutine[Any, Any, asyncio.Future[Sent]]:
-        record, key = _encode(value, key, headers, partition)
+        record, key = encode_record(value, key, headers, partition)
         if delay is not None or ttl is not None or priority is not None:
             record = _with_headers(record, queue_headers(delay, ttl, priority))
         return self._send(topic, record, key, partition, current_sender())
@@ -216,7 +216,7 @@ def _end_hook(outbox: Outbox, future: object, error: BaseException) -> None:
         hooked.end(error)
 
 
-def _encode(
+def encode_record(
     value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None
 ) -> tuple[bytes, bytes | None]:
     """The encoded mq.v1.Record, which takes far less memory than the message, and its key."""

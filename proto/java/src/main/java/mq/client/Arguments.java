@@ -22,6 +22,16 @@ final class Arguments {
     return atLeast(name + " in ms", TimeUnit.MILLISECONDS.convert(duration), 0);
   }
 
+  /** For an interval, which would drift if it were rounded. */
+  static long exactMilliseconds(String name, Duration duration) {
+    long count = TimeUnit.MILLISECONDS.convert(duration);
+    if (count < 1 || !Duration.ofMillis(count).equals(duration)) {
+      throw new IllegalArgumentException(
+          name + " is " + duration + "; expected a positive whole number of milliseconds");
+    }
+    return count;
+  }
+
   /** Rounds up, because a broker takes 0 for its default. */
   static int milliseconds(String name, Duration duration) {
     return milliseconds(name, duration, Duration.ZERO, LONGEST);

@@ -17,6 +17,7 @@ import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Predicate;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -96,6 +97,16 @@ final class Brokers {
 
   /** Repeats a request until it succeeds, fails for good, or the client's timeout has passed. */
   <Q, R> R call(MethodDescriptor<Q, R> method, Q request) {
+    return repeat(method, request, MqException::isTransient);
+  }
+
+  /** Repeats a request only while no attempt can have been carried out. */
+  <Q, R> R callAtMostOnce(MethodDescriptor<Q, R> method, Q request) {
+    return repeat(method, request, error -> error.isTransient() && !error.isOutcomeUnknown());
+  }
+
+  private <Q, R> R repeat(
+      MethodDescriptor<Q, R> method, Q request, Predicate<MqException> mayRepeat) {
     long deadline = now() + timeoutMs;
     var retry = new Retry(this, timeoutMs);
     boolean isInDoubt = false;
@@ -105,7 +116,7 @@ final class Brokers {
         return retry.attempt(method, request, deadline - now());
       } catch (MqException error) {
         isInDoubt |= error.isOutcomeUnknown();
-        if (!error.isTransient() || now() + retry.pauseMs() >= deadline) {
+        if (!mayRepeat.test(error) || now() + retry.pauseMs() >= deadline) {
           throw error.withOutcome(isInDoubt);
         }
       }

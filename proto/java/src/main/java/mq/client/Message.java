@@ -89,8 +89,7 @@ public final class Message {
 
   /** Returns the timestamp, or null if the broker has yet to set it. */
   public Instant timestamp() {
-    Timestamp time = record.getTimestamp();
-    return record.hasTimestamp() ? Instant.ofEpochSecond(time.getSeconds(), time.getNanos()) : null;
+    return record.hasTimestamp() ? instantOf(record.getTimestamp()) : null;
   }
 
   /** Returns where a received message is stored, or null for any other. */
@@ -110,6 +109,10 @@ public final class Message {
   /** True if both received messages are deliveries of one record. */
   boolean isSameRecord(Message other) {
     return record.getOffset() == other.record.getOffset() && origin.equals(other.origin);
+  }
+
+  static Instant instantOf(Timestamp time) {
+    return Instant.ofEpochSecond(time.getSeconds(), time.getNanos());
   }
 
   static Timestamp timestampOf(Instant time) {

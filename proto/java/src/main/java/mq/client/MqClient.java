@@ -5,6 +5,7 @@ import io.grpc.ClientInterceptors;
 import io.grpc.stub.MetadataUtils;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -16,8 +17,14 @@ import java.util.concurrent.TimeUnit;
 import mq.v1.AdminServiceGrpc;
 import mq.v1.ConfigureQueueRequest;
 import mq.v1.CreateTopicRequest;
+import mq.v1.DeleteScheduleRequest;
 import mq.v1.DescribeTopicRequest;
+import mq.v1.ListSchedulesRequest;
+import mq.v1.PauseScheduleRequest;
 import mq.v1.QueueServiceGrpc;
+import mq.v1.RunScheduleRequest;
+import mq.v1.ScheduleServiceGrpc;
+import mq.v1.SetScheduleRequest;
 
 /**
  * A connection to a cluster. It uses one broker at a time, and turns to the next when that one
@@ -25,6 +32,9 @@ import mq.v1.QueueServiceGrpc;
  * MqException}.
  */
 public final class MqClient implements AutoCloseable {
+  /** The largest page of a list that the API allows. */
+  private static final int PAGE_SIZE = 1_000;
+
   final Brokers brokers;
   final SendHook sendHook;
   final HandlerHook handlerHook;
@@ -166,6 +176,61 @@ public final class MqClient implements AutoCloseable {
         .call(AdminServiceGrpc.getDescribeTopicMethod(), request)
         .getTopic()
         .getPartitionCount();
+  }
+
+  /**
+   * Creates a schedule, or replaces the one with its name. An identical schedule keeps its ticks,
+   * and a paused one stays paused, so every replica of a program may call this at startup.
+   */
+  public Schedule.Change setSchedule(Schedule schedule) {
+    var request = SetScheduleRequest.newBuilder().setSchedule(schedule.definition).build();
+    return Schedule.Change.of(brokers.call(ScheduleServiceGrpc.getSetScheduleMethod(), request));
+  }
+
+  /** Returns the schedules of all topics, in the order of their names. */
+  public List<Schedule.Info> listSchedules() {
+    return listSchedules("");
+  }
+
+  /** Returns the schedules of a topic, in the order of their names. */
+  public List<Schedule.Info> listSchedules(String topic) {
+    var schedules = new ArrayList<Schedule.Info>();
+    var request = ListSchedulesRequest.newBuilder().setPageSize(PAGE_SIZE).setTopic(topic);
+    do {
+      var page = brokers.call(ScheduleServiceGrpc.getListSchedulesMethod(), request.build());
+      page.getSchedulesList().forEach(listed -> schedules.add(Schedule.Info.of(listed)));
+      request.setPageToken(page.getNextPageToken());
+    } while (!request.getPageToken().isEmpty());
+    return List.copyOf(schedules);
+  }
+
+  /** Pauses a schedule. The ticks that pass during the pause never fire. */
+  public void pauseSchedule(String name) {
+    var request = PauseScheduleRequest.newBuilder().setName(name).setPaused(true).build();
+    brokers.call(ScheduleServiceGrpc.getPauseScheduleMethod(), request);
+  }
+
+  /** Resumes a paused schedule. */
+  public void resumeSchedule(String name) {
+    var request = PauseScheduleRequest.newBuilder().setName(name).setPaused(false).build();
+    brokers.call(ScheduleServiceGrpc.getPauseScheduleMethod(), request);
+  }
+
+  /**
+   * Appends the message of a schedule now, even if it is paused. The call is not retried after an
+   * unknown outcome, because that could append the message twice.
+   */
+  public Position runSchedule(String name) {
+    var request = RunScheduleRequest.newBuilder().setName(name).build();
+    var response = brokers.callAtMostOnce(ScheduleServiceGrpc.getRunScheduleMethod(), request);
+    var where = response.getTopicPartition();
+    return new Position(where.getTopic(), where.getPartition(), response.getOffset());
+  }
+
+  /** Deletes a schedule, and returns whether it existed. The messages that it has appended stay. */
+  public boolean deleteSchedule(String name) {
+    var request = DeleteScheduleRequest.newBuilder().setName(name).build();
+    return brokers.call(ScheduleServiceGrpc.getDeleteScheduleMethod(), request).getExisted();
   }
 
   /**

@@ -14,7 +14,7 @@ public final class MqException extends RuntimeException {
   private static final Set<String> TRANSPORT_CODES =
       Set.of("UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED");
 
-  /** Every request of this package is safe to repeat, so these reasons are transient too. */
+  /** Every request but runSchedule is safe to repeat, so these reasons are transient too. */
   private static final Set<String> REPEATABLE_REASONS =
       Set.of("OUTCOME_UNKNOWN", "SESSION_EXPIRED", "RESPONSES_NOT_READ");
 
