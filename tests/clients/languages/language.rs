@@ -34,7 +34,11 @@ const PYTHON: Language = Language {
     name: "Python",
     shown: ("python.md", &[]),
     probes: &["python3 -m ensurepip --version"],
-    additions: &[("drivers/driver.py", "driver.py"), ("drivers/obey.py", "obey.py")],
+    additions: &[
+        ("drivers/driver.py", "driver.py"),
+        ("drivers/obey.py", "obey.py"),
+        ("drivers/schedules.py", "schedules.py"),
+    ],
     install: Some(".venv/bin/pip install --no-compile pytest opentelemetry-sdk"),
     driver: ".venv/bin/python -u driver.py",
     checks: &[],
@@ -48,6 +52,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         probes: &["go version", "npx --version"],
         additions: &[
             ("drivers/driver.go", "driver/driver.go"),
+            ("drivers/schedules.go", "driver/schedules.go"),
             ("drivers/driver.go.mod", "driver/go.mod"),
             ("drivers/driver.go.sum", "driver/go.sum"),
         ],
@@ -77,6 +82,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             ("drivers/pom.xml", "driver/pom.xml"),
             ("drivers/Driver.java", "driver/src/main/java/Driver.java"),
             ("drivers/Remote.java", "driver/src/main/java/Remote.java"),
+            ("drivers/Schedules.java", "driver/src/main/java/Schedules.java"),
             ("drivers/Checks.java", "driver/src/main/java/Checks.java"),
         ],
         install: Some("mvn --quiet --file driver compile dependency:copy-dependencies"),
@@ -98,6 +104,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
         additions: &[
             ("drivers/driver.ts", "driver.ts"),
             ("drivers/obey.ts", "obey.ts"),
+            ("drivers/schedules.ts", "schedules.ts"),
             ("drivers/package.test.cjs", "package.test.cjs"),
             ("drivers/handlers.test.cjs", "handlers.test.cjs"),
             ("drivers/exit.test.cjs", "exit.test.cjs"),

@@ -107,6 +107,16 @@ impl Scene {
         self.runtime.block_on(self.client.describe_queue(self.topic, self.topic)).expect("it exists")
     }
 
+    /// The definition of a schedule, as soon as the test's own broker knows it.
+    pub(crate) fn schedule(&self, name: &str) -> v1::Schedule {
+        let request = v1::ListSchedulesRequest { name: name.into(), ..Default::default() };
+        mq_wait::wait_for(|| {
+            let listed = self.runtime.block_on(self.client.list_schedules(request.clone()));
+            let found = listed.map_err(|error| error.to_string())?.pop().and_then(|info| info.schedule);
+            found.ok_or_else(|| format!("there is no schedule {name}"))
+        })
+    }
+
     /// The records of partition 0 that the queue has not settled, with its dead letters.
     pub(crate) fn unsettled(&self) -> Vec<v1::QueuedRecord> {
         let request =

@@ -1,7 +1,7 @@
 //! The list of steps. Each gets a running cluster and a topic name of its own, and leaves all brokers running.
 
 use crate::conformance::{
-    calls, faults, handlers, hosts, jobs, keys, links, logins, outages, owners, poison, shop,
+    calls, faults, handlers, hosts, jobs, keys, links, logins, outages, owners, poison, schedules, shop,
 };
 use crate::scene::Scene;
 use crate::{examples, packages, stubs};
@@ -23,7 +23,7 @@ const fn long(name: &'static str, run: fn(&mut Scene)) -> Step {
     Step { is_short: false, ..short(name, run) }
 }
 
-pub(crate) const STEPS: [Step; 49] = [
+pub(crate) const STEPS: [Step; 50] = [
     short("create", calls::create),
     short("send", calls::send),
     short("keyed", calls::keyed),
@@ -32,6 +32,7 @@ pub(crate) const STEPS: [Step; 49] = [
     short("errors", calls::errors),
     short("tail", calls::tail),
     short("trimmed", calls::trimmed),
+    short("schedules", schedules::calls),
     short("outcomes", handlers::outcomes),
     short("owners", owners::failed_sends),
     short("reports", owners::reports),

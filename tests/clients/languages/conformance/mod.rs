@@ -13,6 +13,7 @@ pub(crate) mod logins;
 pub(crate) mod outages;
 pub(crate) mod owners;
 pub(crate) mod poison;
+pub(crate) mod schedules;
 pub(crate) mod shop;
 
 use crate::program::Program;

@@ -67,6 +67,7 @@ class Driver {
             .send(topic, message.delay(Duration.ofMinutes(1)).ttl(Duration.ofMinutes(2)).build())
             .join();
       }
+      case "schedules" -> new Schedules(client, topic).run();
       case "once" -> {
         var stored = client.sendOnce(words.get(0), topic, Message.of(words.get(1)));
         say(stored.positions().get(0).offset(), stored.isRepeat());

@@ -57,7 +57,7 @@ func main() {
 	defer stop()
 	commands := map[string]func(context.Context){
 		"create": create, "send": send, "schedule": schedule, "once": once, "atomic": atomic,
-		"read": read, "tail": tail, "consume": consume, "work": work, "obey": obeyMain,
+		"read": read, "tail": tail, "consume": consume, "work": work, "schedules": schedules, "obey": obeyMain,
 	}
 	commands[os.Args[1]](ctx)
 }

@@ -12,6 +12,7 @@ from pathlib import Path
 from mq_client import Client, Error, Record
 
 from obey import Remote
+from schedules import manage_schedules
 
 command, topic, *arguments = sys.argv[1:]
 options = {}
@@ -61,6 +62,10 @@ def send():
 def schedule():
     record = Record(headers=[{"key": "mq-priority", "value": b"1"}])
     producer.send(topic, "later", headers=record.headers, delay=60, ttl=120, priority=3).result()
+
+
+def schedules():
+    manage_schedules(client, topic)
 
 
 def once(key, value):

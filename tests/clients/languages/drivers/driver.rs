@@ -1,6 +1,7 @@
 //! The driver of the Rust library. README.md says what each command does.
 
 mod obey;
+mod schedules;
 mod traces;
 
 use mq_client::v1::{self, offset_spec::Spec};
@@ -77,6 +78,7 @@ async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
             let record = record.with_delay(Duration::from_secs(60)).with_ttl(Duration::from_secs(120));
             producer(client, topic).await?.send(record).await.await?;
         }
+        ("schedules", []) => schedules::run(client, topic).await,
         ("once", [key, value]) => {
             let options = KeyedOptions::default().with_idempotency_key(*key);
             let stored =

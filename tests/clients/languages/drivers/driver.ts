@@ -5,6 +5,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, MqError, type ReceivedRecord, Reject, RetryAfter } from "mq-client";
 import { obeyScenario } from "./obey.js";
+import { manageSchedules } from "./schedules.js";
 
 const [command, topic, ...words] = process.argv.slice(2);
 const { TOKEN_FILE, CERT_DIR, HANG } = process.env;
@@ -33,6 +34,7 @@ async function handle(record: ReceivedRecord): Promise<string> {
 
 const commands: Record<string, () => Promise<void>> = {
   obey: () => obeyScenario(topic),
+  schedules: () => manageSchedules(client, topic),
 
   async create() {
     for (const _ of [1, 2]) await client.createTopic(topic, { partitions: 3, configs: { "retention.ms": "3600000" } });
