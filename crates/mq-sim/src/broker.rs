@@ -13,6 +13,7 @@ use crate::healing::Healing;
 use crate::peers::Peers;
 use crate::random::Random;
 use crate::run_config::RunConfig;
+use crate::schedules::Scheduler;
 use crate::shard::Shard;
 use crate::sometimes;
 use crate::time::Clock;
@@ -86,6 +87,7 @@ pub(crate) struct Process {
     /// As of the last tick, for the replicas that followed no other then.
     pub(crate) coordinator_states: BTreeMap<(QuorumId, ReplicaId), Snapshot>,
     pub(crate) archive: Option<crate::archive::Shell>,
+    pub(crate) scheduler: Option<Scheduler>,
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
     pub(crate) is_clock_skewed: bool,
@@ -165,6 +167,7 @@ impl Broker {
             healing: Healing::new(seed),
             coordinator_states: BTreeMap::new(),
             archive: context.archive.as_ref().map(|world| crate::archive::Shell::new(seed, world)),
+            scheduler: self.config.has_schedules.then(|| Scheduler::new(seed)),
             stop: None,
             is_clock_skewed: false,
             last_request: 0,
@@ -277,7 +280,7 @@ impl Broker {
                 .map_or(4_096, |options| options.lookahead_records_max),
             // Under pressure, each partition gets the least share.
             state_limits: mq_model::pressure::StateLimits { bytes: Default::default(), total_bytes: 0 },
-            delivery_bound_ahead_count: self.config.jobs.map_or(1, |options| options.bound_ahead_count),
+            delivery_bound_ahead_count: self.config.delivery_bound_ahead_count(),
             catch_up: self.config.catch_up,
             sleep: self.config.sleep,
             object_bytes: self
@@ -388,6 +391,7 @@ impl Broker {
             self.schedule_turn(shard, context);
         }
         self.scrub(context)?;
+        self.run_scheduler(context);
         self.run_tasks(context)?;
         context.schedule_after(
             self.clock.tick_us(),

@@ -127,6 +127,10 @@ impl Broker {
                     crate::event_queue::Event::Wake { broker, incarnation, wake },
                 );
             }
+            ReplyTo::Scheduler => {
+                let scheduler = process.scheduler.as_mut().expect("it has made the offer");
+                scheduler.end_offer(call, Some(outcome), self.clock.read(context.now_us()).wall_ms);
+            }
             ReplyTo::Nobody => {}
             ReplyTo::Fetch(fetch) => self.fetch_confirmed(call, fetch, outcome, context),
         }

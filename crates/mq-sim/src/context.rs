@@ -7,6 +7,7 @@ use crate::event_queue::{CallId, Event, EventQueue};
 use crate::history::History;
 use crate::queue_judge::QueueJudge;
 use crate::run_stats::RunStats;
+use crate::schedules::TickJudge;
 use crate::transcript::Transcript;
 use mq_engine::{PeerMessage, Recipient};
 use mq_model::image::Image;
@@ -30,6 +31,7 @@ pub(crate) struct SimContext {
     pub(crate) transcript: Transcript,
     pub(crate) history: History,
     pub(crate) queue_judge: Option<QueueJudge>,
+    pub(crate) tick_judge: Option<TickJudge>,
     pub(crate) archive: Option<ArchiveWorld>,
     pub(crate) disk_loss: DiskLossPolicy,
     /// The newest metadata that any broker has had, even if no process that runs now has it.

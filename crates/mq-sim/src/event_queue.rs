@@ -71,6 +71,8 @@ pub(crate) enum Event {
     PublishersTurn,
     /// The users of filters, recalls and half messages act.
     DecisionsTurn,
+    /// The owner of the recurring schedules acts.
+    SchedulesTurn,
     /// The operator of the archive acts.
     ArchiveTurn,
     /// An operation of this process arrives at the store.

@@ -122,6 +122,7 @@ impl FaultKind {
             | Scenario::Decisions
             | Scenario::Archive
             | Scenario::Standby
+            | Scenario::Schedules
             | Scenario::Upgrades => true,
             // The brokers of the majority must be sound afterwards.
             Scenario::Liveness => {

@@ -48,6 +48,8 @@ pub(crate) enum ReplyTo {
     Fetch(Fetch),
     /// To a task of this process.
     Task(BrokerIndex, Incarnation),
+    /// To the scheduler of this process.
+    Scheduler,
     Nobody,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct History {
     committed: BTreeMap<(QuorumId, ReplicaId), Commit>,
     /// The membership that each replica has on disk.
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
-    /// `None`: the run has no compaction, no archive, and no calls with idempotency keys.
+    /// `None`: the run has no compaction, no archive, no schedules, and no calls with idempotency keys.
     batches: Option<CommittedBatches>,
     is_compacted: bool,
     /// The partitions with transactions or queues, whose keys their own judges look at in the place of the checker.

@@ -9,7 +9,7 @@
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
 //! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs). `archive` has all
 //! that concerns backups and tiered topics. `lasting_fault`, `condition` and `service` are about faults that stay.
-//! `upgrade` has the levels of a run.
+//! `upgrade` has the levels of a run, and `schedules` its recurring schedules.
 
 mod archive;
 mod bit_flips;
@@ -59,6 +59,7 @@ mod run;
 mod run_config;
 mod run_stats;
 pub mod runner;
+mod schedules;
 mod service;
 mod shard;
 mod sleep;

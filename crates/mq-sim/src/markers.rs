@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 155] = [
+pub const ALL: [&str; 161] = [
     "a bit of a journal flipped",
     "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
@@ -141,9 +141,15 @@ pub const ALL: [&str; 155] = [
     "decisions: a half message was rolled back",
     "decisions: a record was recalled",
     "late offsets met a coordinator that had forgotten their marker",
+    "schedules: a partition corrected an agenda",
+    "schedules: a tick fired after a clock was set back far",
+    "schedules: a tick was skipped",
+    "schedules: an offer timed out",
+    "schedules: ticks were missed",
     "several logs shared a block of the journal",
     "standby: a partition was copied again",
     "standby: a producer of the primary continued",
+    "standby: a schedule continued",
     "standby: a step was judged",
     "standby: a switchover was judged",
     "standby: a tiered partition had evicted records",
@@ -174,6 +180,7 @@ pub(crate) fn is_of(name: &str, scenario: Scenario) -> bool {
         None => true,
         Some(("archive", _)) => matches!(scenario, Scenario::Swarm | Scenario::Archive),
         Some(("decisions", _)) => matches!(scenario, Scenario::Swarm | Scenario::Decisions),
+        Some(("schedules", _)) => scenario == Scenario::Schedules,
         Some(("standby", _)) => scenario == Scenario::Standby,
         Some(_) => scenario == Scenario::Swarm,
     }

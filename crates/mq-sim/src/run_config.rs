@@ -52,6 +52,8 @@ pub enum Scenario {
     Upgrades,
     /// As `archive`, and a second cluster with faults of its own follows the backups, and is promoted.
     Standby,
+    /// Any faults, and every run has recurring schedules and few other clients.
+    Schedules,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -178,6 +180,8 @@ pub struct RunConfig {
     pub(crate) archive: Option<ArchiveOptions>,
     /// Whether a second cluster follows this one's backups.
     pub(crate) has_standby: bool,
+    /// Whether the run has recurring schedules.
+    pub(crate) has_schedules: bool,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
     /// The faults that begin when the others have ended, and stay. `None`: there are none, and brokers do not judge their
@@ -190,8 +194,7 @@ impl RunConfig {
     /// Draws the configuration of a seed.
     #[must_use]
     pub fn draw(seed: u64, scenario: Scenario) -> RunConfig {
-        let mut random = Random::new(seed, "swarm");
-        let random = &mut random;
+        let random = &mut Random::new(seed, "swarm");
         // This stream is separate, so that drawing more from it leaves the rest of the configuration unchanged.
         let mut members = Random::new(seed, "members");
         let (has_more, moves) = (members.one_in(2), members.one_in(2));
@@ -247,11 +250,13 @@ impl RunConfig {
             has_decisions: extras.has_decisions,
             archive: None,
             has_standby: scenario == Scenario::Standby,
+            has_schedules: false,
             faults: draw_other_faults(random, seed, scenario, &groups, jobs.is_some()).chain(rot).collect(),
             lasting_faults: None,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         }
         .with_archive(extras.has_archive)
+        .with_schedules(scenario)
         .with_lasting_faults(scenario == Scenario::Liveness)
         .with_journal_damage(scenario)
         .with_raise(scenario)
@@ -340,6 +345,12 @@ impl RunConfig {
             }
             _ => TopicConfig::RETENTION_MS_DEFAULT,
         }
+    }
+
+    /// With the lowest bound, a pull gets one new record, and the worker of the schedules would fall behind.
+    pub(crate) fn delivery_bound_ahead_count(&self) -> u64 {
+        let without_jobs = if self.has_skipping_schedule() { 64 } else { 1 };
+        self.jobs.map_or(without_jobs, |options| options.bound_ahead_count)
     }
 
     /// Whether jobs outlast the built-in retention.
@@ -492,6 +503,7 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
             | Scenario::Liveness
             | Scenario::Upgrades
             | Scenario::Standby
+            | Scenario::Schedules
     );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;

@@ -9,7 +9,7 @@ use crate::event_queue::{Event, LogRead};
 use crate::queue_judge::Scene;
 use crate::{healing, sometimes, trace};
 use mq_checker::history::Fact;
-use mq_engine::{Effect, Input, PeerMessage, WriteNumber};
+use mq_engine::{Effect, Input, PartitionView, PeerMessage, WriteNumber};
 use mq_types::persist::ReplicaWrite;
 use mq_types::{Body, QuorumId};
 use std::collections::VecDeque;
@@ -188,10 +188,7 @@ impl Broker {
             Effect::Compact(order) => Compaction::of(process).waiting.push_back(order),
             Effect::HurryCompaction { quorum, replica } => Compaction::of(process).hurry(quorum, replica),
             Effect::Publish { quorum, view } => {
-                context.history.published(context.queue.now_us(), quorum, &view);
-                if let Some(archive) = &mut context.archive {
-                    archive.judge.published(quorum, &view).map_err(ExitReason::Violation)?;
-                }
+                show_view_to_judges(quorum, &view, context).map_err(ExitReason::Violation)?;
                 if process.views.get(&quorum).is_some_and(|old| old.log_start < view.log_start) {
                     sometimes!("the log start moved");
                 }
@@ -245,6 +242,18 @@ impl Broker {
     }
 }
 
+fn show_view_to_judges(
+    quorum: QuorumId,
+    view: &PartitionView,
+    context: &mut SimContext,
+) -> Result<(), String> {
+    context.history.published(context.queue.now_us(), quorum, view);
+    if let Some(judge) = &mut context.tick_judge {
+        judge.published(quorum, view);
+    }
+    context.archive.as_mut().map_or(Ok(()), |archive| archive.judge.published(quorum, view))
+}
+
 fn show_to_judges(image: &Arc<mq_model::image::Image>, context: &mut SimContext) {
     if image.revision >= context.newest_image.revision {
         context.newest_image = Arc::clone(image);
@@ -255,11 +264,9 @@ fn show_to_judges(image: &Arc<mq_model::image::Image>, context: &mut SimContext)
     if let Some(quorum) = context.queue_judge.as_mut().and_then(|judge| judge.observe_image(image)) {
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
     }
-    for companion in [crate::clients::COMPANION, crate::clients::SCHEDULED]
-        .into_iter()
-        .filter_map(|name| image.topic(name))
-    {
-        let quorum = companion.partitions[0].quorum;
+    let trimmed = [crate::clients::COMPANION, crate::clients::SCHEDULED, crate::schedules::TICKS];
+    for topic in trimmed.into_iter().filter_map(|name| image.topic(name)) {
+        let quorum = topic.partitions[0].quorum;
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
     }
     if let Some(archive) = &mut context.archive {

@@ -22,7 +22,8 @@ const RAISED_US_MAX: u64 = 10_000_000;
 
 /// Half of the runs start at the newest level, and the others at that of the previous release.
 pub(crate) fn draw_first_level(random: &mut Random, scenario: Scenario) -> Level {
-    if (!random.one_in(2) && scenario != Scenario::Upgrades) || scenario == Scenario::Standby {
+    let needs_newest = matches!(scenario, Scenario::Standby | Scenario::Schedules);
+    if (!random.one_in(2) && scenario != Scenario::Upgrades) || needs_newest {
         return NEWEST;
     }
     Level::OLDEST_SERVED

@@ -15,6 +15,7 @@ use crate::queue_judge::QueueJudge;
 use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::run_stats::RunStats;
+use crate::schedules::TickJudge;
 use crate::sleep::Lulls;
 use crate::sometimes;
 use crate::trace;
@@ -48,10 +49,11 @@ impl World {
                 config.deadlines(),
                 is_printed,
                 config.compaction.is_some(),
-                config.archive.is_some() || config.has_keyed_calls,
+                config.archive.is_some() || config.has_keyed_calls || config.has_schedules,
             ),
             archive: config.archive.map(|options| crate::archive::ArchiveWorld::new(config.seed, options)),
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
+            tick_judge: config.has_schedules.then(TickJudge::default),
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
             waiting_cleanups: Default::default(),
@@ -145,6 +147,8 @@ impl World {
                 let quorums = self.clients.run_decisions(&self.brokers, io)?;
                 return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
             }
+            Event::SchedulesTurn => return self.run_schedules(),
+            Event::Tick { .. } => return self.in_broker(event).and_then(|()| self.judge_ticks()),
             Event::Look => self.look(),
             Event::AdminTurn => self.administer(),
             Event::ArchiveTurn => return self.run_archive(),

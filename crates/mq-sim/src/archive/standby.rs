@@ -9,6 +9,7 @@ use super::ending::problems;
 use super::store::{Objects, PRIMARY_ID, PrimaryArchive, at_once};
 use crate::random::Random;
 use crate::run_config::{RunConfig, Scenario};
+use crate::schedules::wait_for_ticks;
 use crate::transcript::TranscriptDetail;
 use crate::world::World;
 use mq_log::ScrubOptions;
@@ -58,6 +59,7 @@ pub(crate) fn live_with_standby(primary: &mut World, is_printed: bool) -> Result
     pair.until("the promoted cluster cannot be read", Pair::check_promoted)?;
     pair.standby.context.archive().judge.check_objects()?;
     pair.continue_clients()?;
+    wait_for_ticks(&mut pair.standby).map_err(|what| format!("{what} (on the standby)"))?;
 
     let hash = pair.standby.context.transcript.hash();
     pair.primary.context.step(&[102, hash], || "the standby has ended".to_owned());
@@ -71,6 +73,7 @@ impl<'a> Pair<'a> {
             compaction: primary.config.compaction,
             jobs: None,
             moves: false,
+            has_schedules: primary.config.has_schedules,
             // No client reads a standby, so only the scrub finds its flipped bits.
             scrub: Some(ScrubOptions { bytes_per_second: 256_000, interval_ms: 5_000 }),
             ..RunConfig::draw(random.draw(), Scenario::Standby)

@@ -13,7 +13,7 @@ use super::admin::AdminAction;
 use super::{ClientIo, Clients, Purpose};
 use crate::broker::{Broker, broker_index};
 use crate::client_api::{ClientRequest, ClientResponse};
-use crate::event_queue::Event;
+use crate::event_queue::{BrokerIndex, Event};
 use crate::payload;
 use crate::random::Random;
 use crate::run_config::RunConfig;
@@ -141,7 +141,15 @@ impl Turn {
     }
 }
 
-fn queue_change(group: &str, action: QueueAction) -> Request {
+/// The leader that a random broker names, or else any broker. It may be a leader that does not know that it was deposed.
+pub(super) fn presumed_leader(quorum: QuorumId, brokers: &[Broker], random: &mut Random) -> BrokerIndex {
+    let leader = |informant: &Broker| informant.process.as_ref()?.views.get(&quorum)?.leader;
+    let informant = random.pick(brokers);
+    let leader = leader(informant).or_else(|| brokers.iter().find_map(leader));
+    leader.map_or(informant.index, |leader| broker_index(leader.broker()))
+}
+
+pub(super) fn queue_change(group: &str, action: QueueAction) -> Request {
     Request::ChangeQueues(QueueChange {
         name: group.to_owned(),
         host: String::new(),
@@ -250,16 +258,8 @@ impl Clients {
             turn.create_topics();
         }
         for (quorum, call, request) in std::mem::take(&mut self.decisions.turn.outbox) {
-            // The informant may be a leader that does not know that it was deposed.
-            let leader = |informant: &Broker| informant.process.as_ref()?.views.get(&quorum)?.leader;
-            let informant = self.decisions.turn.random.pick(brokers);
-            let leader = leader(informant).or_else(|| brokers.iter().find_map(leader));
-            self.send_request(
-                leader.map_or(informant.index, |it| broker_index(it.broker())),
-                request,
-                Purpose::Decision(call),
-                io,
-            );
+            let broker = presumed_leader(quorum, brokers, &mut self.decisions.turn.random);
+            self.send_request(broker, request, Purpose::Decision(call), io);
         }
         for request in std::mem::take(&mut self.decisions.turn.changes) {
             self.send_admin(AdminAction::Other, request, io);

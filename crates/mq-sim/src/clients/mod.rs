@@ -11,6 +11,7 @@ mod jobs;
 mod metadata;
 mod producer;
 mod publishers;
+mod schedules;
 mod transactions;
 
 use crate::broker::{broker_id, broker_index};
@@ -37,6 +38,7 @@ pub(crate) use producer::Sequences;
 use producer::{ProduceAttempt, Producer};
 use publishers::PublisherCall;
 pub(crate) use publishers::{Publishers, Route};
+use schedules::Owner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 pub(crate) use transactions::{Books, CALLS, KEY_WINDOW_MS, LEDGER};
@@ -46,7 +48,7 @@ use transactions::{TransactionCall, Transactions};
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 10] = [
+pub(crate) const HIDDEN_TOPICS: [&str; 11] = [
     LEDGER,
     CALLS,
     crate::job::JOBS,
@@ -56,6 +58,7 @@ pub(crate) const HIDDEN_TOPICS: [&str; 10] = [
     COMPANION,
     SCHEDULED,
     decisions::METERED,
+    crate::schedules::TICKS,
     crate::archive::RESTORED,
 ];
 
@@ -90,6 +93,7 @@ enum Purpose {
     Job(JobCall),
     Publisher(PublisherCall),
     Decision(DecisionCall),
+    Schedules,
     Controller(AdminAction),
 }
 
@@ -107,6 +111,7 @@ pub(crate) struct Clients {
     pub(crate) jobs: Option<Jobs>,
     pub(crate) publishers: Option<Publishers>,
     pub(crate) decisions: Decisions,
+    owner: Owner,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -147,6 +152,7 @@ impl Clients {
             jobs: config.jobs.map(|options| Jobs::new(config.seed, options)),
             publishers: config.publishers.map(|route| Publishers::new(config.seed, config.brokers, route)),
             decisions: Decisions::new(config),
+            owner: Owner::new(config),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -178,6 +184,9 @@ impl Clients {
         }
         if self.config.has_decisions {
             context.schedule_after(0, Event::DecisionsTurn);
+        }
+        if self.config.has_schedules {
+            context.schedule_after(0, Event::SchedulesTurn);
         }
         for number in 0..self.config.load.producers {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
@@ -324,6 +333,7 @@ impl Clients {
             Purpose::Job(call) => self.job_answered(call, broker, Some(answer), context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, Some(answer), context.now_us()),
             Purpose::Decision(call) => self.decisions.answered(call, Some(answer)),
+            Purpose::Schedules => self.owner.answered(&answer),
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -362,7 +372,7 @@ impl Clients {
             Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, None, context.now_us()),
             Purpose::Decision(call) => self.decisions.answered(call, None),
-            Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
+            Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer | Purpose::Schedules => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;
                 self.admin.unknown(order);

@@ -109,6 +109,11 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(RunConfig::has_flow_control), &["flow_"]),
     (Hint::Run(|run| run.transfers && !run.has_wrong_clocks()), &["flow_lender", "flow_key_rests"]),
     (Hint::Run(RunConfig::has_group_on_jobs), &["cleanup_ignores_groups"]),
+    (Hint::Fault(FaultKind::ClockJump), &["/schedules/timing"]),
+    (Hint::Fault(FaultKind::DiskHung), &["tick_in_flight"]),
+    (Hint::Fault(FaultKind::StopAtOperation), &["without_its_batch"]),
+    // A replica with half of a tick is elected mostly if it is the only one.
+    (Hint::Run(|run| run.moves && run.copies_min == 1), &["without_its_batch"]),
     (Hint::Jobs(|jobs| jobs.has_ranked_workers), &["priority_only"]),
     (Hint::Jobs(|jobs| jobs.has_greedy_workers), &["credit_makes", "credit_forgotten", "priority_only"]),
     (Hint::Jobs(|jobs| jobs.queues[1].refuses_overflow), &["/leader/limits", "leader_refuses"]),
@@ -202,6 +207,8 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
 
     if bug.contains("standby") {
         Scenario::Standby
+    } else if is_in("/schedules/") || is_in("/partition/ticks") {
+        Scenario::Schedules
     } else if is_in("archive/")
         || is_in("/backups")
         || bug.starts_with("eviction")

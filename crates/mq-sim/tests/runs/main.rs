@@ -78,6 +78,15 @@ fn backups_are_taken_and_restored_while_the_store_fails() {
 }
 
 #[test]
+fn schedules_fire_each_tick_once_during_faults() {
+    let report = run_plan(&plan(0..8, Scenario::Schedules));
+    check(&report, 8);
+    for marker in markers::ALL.into_iter().filter(|name| name.starts_with("schedules:")) {
+        assert!(report.markers[markers::index_of(marker)] > 0, "never: {marker}");
+    }
+}
+
+#[test]
 fn the_level_is_raised_during_faults() {
     let report = run_plan(&plan(0..2, Scenario::Upgrades));
     check(&report, 2);
@@ -121,7 +130,8 @@ fn scenarios_keep_their_names_on_the_command_line() {
             "archive",
             "liveness",
             "upgrades",
-            "standby"
+            "standby",
+            "schedules"
         ]
     );
 }

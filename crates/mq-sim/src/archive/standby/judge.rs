@@ -16,6 +16,7 @@ use crate::archive::judge::{ArchiveJudge, saved_offsets};
 use crate::archive::records;
 use crate::archive::store::at_once;
 use crate::broker::broker_index;
+use crate::schedules::TICKS;
 use crate::sometimes;
 use crate::world::World;
 use futures::FutureExt;
@@ -123,7 +124,8 @@ impl Pair<'_> {
         if !promoted.is_incomplete {
             self.check_topics(&manifest, &image)?;
         }
-        for old in manifest.topics() {
+        // The schedules append to their topic from the promotion on, and have a judge of their own.
+        for old in manifest.topics().filter(|topic| topic.name != TICKS) {
             let Some(new) = image.topics.get(&self.restore.new_id(old.id)) else { continue };
             for number in 0..new.partitions.len() {
                 if !self.check_records(&manifest, old, new, number)? {
