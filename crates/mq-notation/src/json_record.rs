@@ -31,18 +31,45 @@ pub struct Record<'a> {
     headers: Vec<Header<'a>>,
 }
 
+/// A record that has no place in a log yet, such as that of a schedule. Its fields are written like those of [`Record`].
+#[derive(Debug, Serialize)]
+pub struct Content<'a> {
+    /// `None`: null.
+    #[serde(flatten, serialize_with = "key_field")]
+    pub key: Option<&'a [u8]>,
+    /// `None`: null.
+    #[serde(flatten, serialize_with = "value_field")]
+    pub value: Option<&'a [u8]>,
+    /// The headers, in their order.
+    pub headers: Vec<Header<'a>>,
+}
+
 /// A header of a record.
 #[derive(Debug, Serialize)]
-struct Header<'a> {
-    key: &'a str,
+pub struct Header<'a> {
+    /// The header's name.
+    pub key: &'a str,
+    /// `None`: null.
     #[serde(flatten, serialize_with = "value_field")]
-    value: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+}
+
+impl<'a> From<&'a v1::Header> for Header<'a> {
+    fn from(header: &'a v1::Header) -> Header<'a> {
+        Header { key: &header.key, value: header.value.as_deref() }
+    }
+}
+
+impl<'a> Content<'a> {
+    /// The record that consists of these parts.
+    pub fn new(key: Option<&'a [u8]>, value: Option<&'a [u8]>, headers: &'a [v1::Header]) -> Content<'a> {
+        Content { key, value, headers: headers.iter().map(Header::from).collect() }
+    }
 }
 
 impl<'a> Record<'a> {
     /// The record as `consume -o json` prints it.
     pub fn new(topic: &'a str, partition: i32, record: &'a v1::Record) -> Record<'a> {
-        let headers = record.headers.iter().map(|h| Header { key: &h.key, value: h.value.as_deref() });
         Record {
             topic,
             partition,
@@ -50,7 +77,7 @@ impl<'a> Record<'a> {
             timestamp_ms: timestamp_ms(record.timestamp.as_ref()),
             key: record.key.as_deref(),
             value: record.value.as_deref(),
-            headers: headers.collect(),
+            headers: record.headers.iter().map(Header::from).collect(),
         }
     }
 
@@ -223,7 +250,7 @@ impl Line {
 
 /// The bytes of a field given either as text, or as hexadecimal digits under its name with `_hex`. `None` means that
 /// the field is absent, `Some(None)` that it is null.
-fn bytes(
+pub(crate) fn bytes(
     name: &str,
     text: Option<Option<String>>,
     hex: Option<String>,

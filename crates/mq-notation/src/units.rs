@@ -2,6 +2,7 @@
 
 use crate::time::{parse_duration, parse_ms};
 use bytesize::ByteSize;
+use jiff::SignedDuration;
 
 /// A time in 2001. A number that means an earlier one is a delay, or a date without its dashes.
 const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
@@ -11,6 +12,19 @@ const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
 pub fn duration_ms(text: &str) -> Option<i64> {
     let duration = parse_duration(text).ok()?;
     i64::try_from(duration.as_millis()).ok().filter(|_| duration.subsec_nanos().is_multiple_of(1_000_000))
+}
+
+/// Parses the interval of a schedule. The broker checks its limits.
+///
+/// # Errors
+/// The text is no duration, or is zero, which stands for no interval in the API.
+pub fn interval_ms(text: &str) -> Result<i64, &'static str> {
+    duration_ms(text).filter(|ms| *ms > 0).ok_or("expected an interval such as 30s, 1h 30m or 7d")
+}
+
+/// A duration as [`duration_ms`] reads it, such as `1h 30m`.
+pub fn duration_text(ms: i64) -> String {
+    format!("{:#}", SignedDuration::from_millis(ms))
 }
 
 /// Parses a size such as `1GB` (10⁹ bytes) or `1GiB` (2³⁰ bytes).

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod connection;
 pub(crate) mod exchange;
 pub(crate) mod queue;
+pub(crate) mod schedule;
 pub(crate) mod search;
 pub(crate) mod standby;
 pub(crate) mod stats;

@@ -28,6 +28,7 @@ mod output;
 mod produce;
 pub mod queue;
 pub mod rule;
+pub mod schedule;
 pub mod search;
 pub mod standby;
 pub mod state;
@@ -71,6 +72,9 @@ pub enum Command {
     /// Show queues and their records; redrive, cancel and purge records
     #[command(subcommand, after_help = examples::queue::QUEUE)]
     Queue(queue::Queue),
+    /// Set, list, pause, run and delete recurring schedules, which append a record at each tick
+    #[command(subcommand, after_help = examples::schedule::SCHEDULE)]
+    Schedule(schedule::Schedule),
     /// Show Kafka transactions; abort one that blocks consumers
     #[command(subcommand, after_help = examples::transaction::TRANSACTION)]
     Transaction(transaction::Transaction),
@@ -86,10 +90,10 @@ pub enum Command {
     /// Apply arguments to AMQP queues and exchanges whose names match a pattern
     #[command(subcommand, after_help = examples::vhost::POLICY)]
     Policy(vhost::Policy),
-    /// Make topics, queues, users, ACLs and quotas match a state file
+    /// Make topics, queues, schedules, users, ACLs and quotas match a state file
     #[command(after_help = examples::APPLY)]
     Apply(state::Apply),
-    /// Write the cluster's topics, queues, users, ACLs and quotas as a state file
+    /// Write the cluster's topics, queues, schedules, users, ACLs and quotas as a state file
     #[command(after_help = examples::EXPORT)]
     Export(state::Export),
     /// Import RabbitMQ definitions from a file or a running RabbitMQ; export mq's definitions

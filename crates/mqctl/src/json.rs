@@ -38,6 +38,7 @@ pub mod exchange;
 pub mod group;
 pub mod mirror;
 pub mod queue;
+pub mod schedule;
 pub mod standby;
 pub mod stats;
 pub mod transaction;

@@ -3,7 +3,19 @@
 use mq_client::v1::Header;
 use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER, number};
 
+use crate::exit::usage;
 use crate::units::{due_ms, duration_ms};
+
+/// The headers of the flags `-H`, as they are written.
+pub(crate) fn from_flags(flags: &[(String, String)]) -> Vec<Header> {
+    flags.iter().cloned().map(|(key, value)| Header { key, value: Some(value.into()) }).collect()
+}
+
+/// Applies [`normalize`] to the headers of the flags `-H`. A value that cannot be understood is a usage error.
+pub(crate) fn normalized(mut headers: Vec<Header>) -> anyhow::Result<Vec<Header>> {
+    headers.iter_mut().try_for_each(normalize).map_err(|problem| usage(format!("-H {problem}")))?;
+    Ok(headers)
+}
 
 /// Rewrites the value of a header that queues act on to the number that they read. Leaves other headers alone.
 ///

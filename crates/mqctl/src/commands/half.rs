@@ -7,6 +7,7 @@ use crate::{
     cli::half::{Half, OneHalf},
     json::transaction as json,
     output::yes_or_no,
+    queue_headers,
     record_format::timestamp_ms,
     session::Session,
     table::Table,
@@ -17,14 +18,10 @@ const PREVIEW_CHARS: usize = 40;
 pub(super) async fn run(session: &Session, command: Half) -> anyhow::Result<()> {
     match command {
         Half::Prepare { topic, value, key, headers, .. } => {
-            let headers = headers
-                .into_iter()
-                .map(|(key, value)| v1::Header { key, value: Some(value.into()) })
-                .collect();
             let record = v1::Record {
                 key: key.map(Into::into),
                 value: Some(value.into()),
-                headers,
+                headers: queue_headers::from_flags(&headers),
                 ..Default::default()
             };
             let request = v1::PrepareRequest { topic, record: Some(record), check_after_ms: None };

@@ -47,6 +47,8 @@ mod queue_change;
 mod queue_explain;
 mod queue_pause;
 mod quota;
+mod schedule;
+mod schedule_change;
 mod search;
 mod standby;
 mod state;
@@ -75,6 +77,7 @@ use crate::{
         group::Group,
         log::Log,
         queue::Queue,
+        schedule::Schedule,
     },
     exit::Exit,
     output::Output,
@@ -93,6 +96,7 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Stats(command) => stats::run(&open().await?, command).await?,
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
+        Command::Schedule(command) => schedule(&open().await?, command).await?,
         Command::Backup(command) => return backup::run(&globals, output, command).await,
         Command::Standby(command) => standby::run(&open().await?, command).await?,
         Command::Store(command) => store::run(&open().await?, command).await?,
@@ -188,6 +192,18 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::Delete(args) => queue_change::delete(session, args).await,
         Queue::Declare(args) => exchange_change::declare_queue(session, args).await,
         Queue::Undeclare(args) => exchange_change::undeclare_queue(session, args).await,
+    }
+}
+
+async fn schedule(session: &Session, command: Schedule) -> anyhow::Result<()> {
+    match command {
+        Schedule::Set(args) => schedule_change::set(session, args).await,
+        Schedule::List { topic, .. } => schedule::list(session, topic).await,
+        Schedule::Describe(args) => schedule::describe(session, &args.name).await,
+        Schedule::Pause(args) => schedule_change::pause(session, &args.name).await,
+        Schedule::Resume(args) => schedule_change::resume(session, &args.name).await,
+        Schedule::Run(args) => schedule_change::run_now(session, &args.name).await,
+        Schedule::Delete(args) => schedule_change::delete(session, args).await,
     }
 }
 

@@ -160,11 +160,9 @@ pub(super) struct Template {
 
 impl Template {
     fn of(args: &Produce) -> anyhow::Result<Template> {
-        let header = |(key, value): (String, String)| v1::Header { key, value: Some(value.into()) };
-        let mut headers: Vec<_> = args.headers.iter().cloned().map(header).collect();
+        let mut headers = queue_headers::from_flags(&args.headers);
         if !args.raw_headers {
-            let normalized = headers.iter_mut().try_for_each(queue_headers::normalize);
-            normalized.map_err(|problem| usage(format!("-H {problem}")))?;
+            headers = queue_headers::normalized(headers)?;
         }
         let is_due_later = args.at.is_some() || args.delay.is_some();
         if is_due_later && headers.iter().any(|header| header.key == DELIVER_AT_HEADER) {

@@ -30,6 +30,7 @@ mod operating;
 mod produce;
 mod queues;
 mod saved_input;
+mod schedules;
 #[cfg(target_os = "linux")]
 mod search;
 mod settling;

@@ -33,6 +33,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     queues(runs, &runtime, &client);
     stats(runs);
     decisions(runs);
+    schedules(runs);
     transactions(runs, kafka);
     exchanges(runs, amqp);
     benches(runs);
@@ -110,6 +111,24 @@ fn decisions(runs: &mut Runs) {
             &format!("half {decision} later {}", prepared["handle"].as_str().expect("it is text")),
         ]);
     }
+}
+
+/// The first job is never finished, so that later ticks are skipped.
+fn schedules(runs: &mut Runs) {
+    runs.ok(&[
+        "topic create ticks -p 1",
+        "queue alter ticks idle --set lock.ms=600000",
+        "schedule set often ticks tick --every 1s -k key -H h=1 --skip-if-unfinished",
+        "schedule set daily ticks --cron @daily --zone Europe/Berlin",
+        "schedule run daily",
+        "schedule pause daily",
+        "schedule resume daily",
+        "schedule describe daily",
+    ]);
+    runs.until("schedule describe often", &["/last_run_at_ms", "/last_skip_at_ms"]);
+    runs.ok(&["schedule list", "schedule delete often --yes", "topic delete ticks --purge --yes"]);
+    runs.until("schedule describe daily", &["/problem"]);
+    runs.ok(&["schedule list", "schedule delete daily --yes"]);
 }
 
 fn stats(runs: &mut Runs) {
