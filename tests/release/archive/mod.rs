@@ -14,6 +14,7 @@ mod small_disks;
 mod standby;
 mod standby_faults;
 mod stores;
+mod ticks;
 mod under_load;
 
 use crate::fixtures::brokers::{Clients, cluster_in, wait_until};

@@ -60,3 +60,15 @@ fn transitions_need_not_be_one_hour() {
     let samoa = ["2011-12-29T13:00-10", "2011-12-31T00:00+14", "2011-12-31T12:00+14"];
     assert_ticks("0 12 * * *", "Pacific/Apia", &samoa);
 }
+
+#[test]
+fn a_run_on_or_after_the_day_of_a_transition_keeps_its_local_time() {
+    let weekly = ["2013-10-21T12:00+02", "2013-10-28T12:00+01", "2013-11-04T12:00+01"];
+    assert_ticks("0 12 * * MON", "Europe/Amsterdam", &weekly);
+
+    let daily = ["2025-03-08T16:04-05", "2025-03-09T16:04-04", "2025-03-10T16:04-04"];
+    assert_ticks("4 16 * * *", "America/New_York", &daily);
+
+    let hourly = ["2026-11-01T01:00-07", "2026-11-01T01:00-08", "2026-11-01T02:00-08"];
+    assert_ticks("0 * * * *", "US/Pacific", &hourly);
+}
