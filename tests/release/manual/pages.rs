@@ -27,6 +27,7 @@ pages! {
     exactly_once: "docs/use/exactly-once.md" needs A_BROKER,
     queues: "docs/use/queues.md" needs A_BROKER,
     flow_control: "docs/use/flow-control.md" needs A_BROKER,
+    schedules: "docs/use/schedules.md" needs A_BROKER,
     compaction: "docs/use/compaction.md" needs A_BROKER,
     search: "docs/use/search.md" needs A_BROKER,
     http: "docs/use/http.md" needs A_BROKER,
