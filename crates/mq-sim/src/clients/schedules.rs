@@ -210,7 +210,7 @@ impl Clients {
                 requests.push(ClientRequest::DeleteRecords { quorum, before: Some(end) });
             }
             2..4 if self.config.transfers => {
-                requests.push(ClientRequest::TransferLeader { quorum, to: None })
+                requests.push(ClientRequest::TransferLeader { quorum, to: None });
             }
             4 if self.config.moves => self.reassign(TICKS.to_owned(), 0, io),
             _ => {}
