@@ -25,8 +25,6 @@ use tokio::time::{Instant, sleep_until};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest time between two looks at all partitions, so that many rounds that end together cause few.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// How soon a tick that has failed is offered again.
-const RETRY_MS: i64 = 500;
 /// How many offers are open at a time. Those of one partition share their syncs.
 const OFFERS_MAX_COUNT: usize = 256;
 
@@ -167,10 +165,10 @@ impl Scheduler {
             self.refusals.note(name, outcome.as_ref().err());
             match outcome {
                 Ok(Some(Offered { last_ms, pause })) => {
-                    agenda.hold(name, now_ms.saturating_add_unsigned(pause.as_millis() as u64));
+                    agenda.hold(name, pause.as_millis() as u64, now_ms);
                     agenda.answered(name, last_ms, now_ms);
                 }
-                Ok(None) | Err(_) => agenda.hold(name, now_ms + RETRY_MS),
+                Ok(None) | Err(_) => agenda.failed(name, now_ms),
             }
         }
     }

@@ -7,6 +7,9 @@ use super::{StoredSchedule, Timing};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// How soon a tick whose offer has failed is offered again.
+const RETRY_MS: u64 = 500;
+
 /// A tick to offer to the partition.
 #[derive(Clone, Debug)]
 pub struct DueTick {
@@ -120,10 +123,16 @@ impl Agenda {
         self.wake_ms = self.wake_ms.into_iter().chain(entry.wake_ms()).min();
     }
 
-    /// Makes no offer for this schedule before `until_ms`, because one has failed or has exceeded a quota.
-    pub fn hold(&mut self, name: &str, until_ms: i64) {
+    /// An offer for this schedule has failed, or has no reply. It is made again after a pause.
+    pub fn failed(&mut self, name: &str, now_ms: i64) {
+        self.hold(name, RETRY_MS, now_ms);
+    }
+
+    /// Makes no offer for this schedule during the pause, which ends early if the clock is set back.
+    pub fn hold(&mut self, name: &str, pause_ms: u64, now_ms: i64) {
+        self.seen_ms = self.seen_ms.max(now_ms);
         if let Some(entry) = self.entries.get_mut(name) {
-            entry.held_until_ms = until_ms;
+            entry.held_until_ms = now_ms.saturating_add_unsigned(pause_ms);
         }
     }
 

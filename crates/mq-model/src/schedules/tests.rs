@@ -108,8 +108,15 @@ fn a_clock_that_is_set_back_by_hours_does_not_double_a_daily_run() {
 #[test]
 fn a_held_schedule_waits_unless_the_clock_is_set_back() {
     let mut leader = Leader::of(definition("", SECOND));
-    leader.agenda.hold("s", START + DAY);
+    leader.agenda.hold("s", DAY as u64, START);
     assert_eq!(leader.fired([2 * SECOND]), []);
+    assert_eq!(leader.fired([SECOND]), [SECOND]);
+}
+
+#[test]
+fn an_offer_that_fails_while_the_clock_is_far_ahead_is_repeated_once_it_is_corrected() {
+    let mut leader = Leader::of(definition("", SECOND));
+    leader.agenda.failed("s", START + DAY);
     assert_eq!(leader.fired([SECOND]), [SECOND]);
 }
 

@@ -20,8 +20,6 @@ use mq_types::{Index, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How soon a tick that has failed is offered again.
-const RETRY_MS: i64 = 500;
 const DELAY_MS_MAX: u64 = 3_000;
 
 /// The scheduler of one process.
@@ -64,10 +62,10 @@ impl Scheduler {
                 last_ms
             }
             Some(Ok(other)) => panic!("this is no reply to the offer of a tick: {other:?}"),
-            Some(Err(_)) | None => return led.agenda.hold(name, now_ms + RETRY_MS),
+            Some(Err(_)) | None => return led.agenda.failed(name, now_ms),
         };
 
-        led.agenda.hold(name, now_ms);
+        led.agenda.hold(name, 0, now_ms);
         led.agenda.answered(name, last_ms, now_ms);
         led.readings.insert(name.clone(), Readings::of(now_ms));
     }
