@@ -1,9 +1,14 @@
-//! The syntax of a state file, which declares topic defaults, topics, queues, roles, users, ACLs and quotas in TOML.
+//! The syntax of a state file, which declares topic defaults, topics, queues, schedules, roles, users, ACLs and quotas in
+//! TOML.
 //!
 //! A file only refers to passwords. The program that opens the file reads them, so a client cannot make a broker read its
 //! own files or variables. The meaning of a file is in `mq-state-files`.
 
+mod schedule;
+
 use crate::units::config_value;
+use mq_types::printable::printable_json;
+pub use schedule::{Interval, Schedule};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, Visitor};
 use std::collections::BTreeMap;
@@ -27,6 +32,8 @@ pub struct StateFile {
     pub topics: Vec<Topic>,
     /// The tables `[[queues]]`.
     pub queues: Vec<Queue>,
+    /// The tables `[[schedules]]`.
+    pub schedules: Vec<Schedule>,
     /// The tables `[[roles]]`.
     pub roles: Vec<Role>,
     /// The tables `[[users]]`.
@@ -289,8 +296,9 @@ pub fn is_json(text: &str) -> bool {
 
 /// A text as a TOML string.
 pub fn quoted(text: &str) -> String {
-    // JSON's escapes are valid in TOML, and keep the string on one line. Only TOML forbids a literal DEL.
-    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
+    // JSON's escapes are valid in TOML, and keep the string on one line. JSON allows further unprintable characters,
+    // but TOML forbids a literal DEL, and the others could command the terminal that shows an export.
+    printable_json(&serde_json::Value::from(text).to_string()).into_owned()
 }
 
 fn line_at(line_ends: &[usize], offset: usize) -> usize {

@@ -1,12 +1,13 @@
 //! Compares a state file with the cluster, and turns the differences into steps.
 //!
-//! Reading order: `actions` (the changes and their order), `step`, `plan_topics`, `plan_access` with `resource`,
-//! `plan_removals`, `export`, `single`.
+//! Reading order: `actions` (the changes and their order), `step`, `plan_topics`, `plan_schedules`, `plan_access` with
+//! `resource`, `plan_removals`, `export`, `single`.
 
 mod actions;
 mod export;
 mod plan_access;
 mod plan_removals;
+mod plan_schedules;
 mod plan_topics;
 mod resource;
 mod single;
@@ -39,7 +40,7 @@ const CHECKS_AT_ONCE_MAX: usize = 500;
 pub struct StateOptions {
     /// The passwords that the file refers to, by user.
     pub passwords: BTreeMap<String, String>,
-    /// Whether the users and ACLs that the file lacks are removed, instead of reported.
+    /// Whether the schedules, users and ACLs that the file lacks are removed, instead of reported.
     pub prunes: bool,
 }
 
@@ -171,6 +172,7 @@ fn plan(
     let mut plan = StatePlan { file: &file, options, report, actions: Vec::new(), named: BTreeSet::new() };
     plan_access::plan(&mut plan, session);
     plan_topics::plan(&mut plan, session);
+    plan_schedules::plan(&mut plan, session);
     plan.actions.sort_by_key(|(_, action)| action.phase());
     (plan.actions, plan.report)
 }

@@ -23,6 +23,12 @@ pub(super) fn apply(mqd: &Mqd, contents: impl AsRef<[u8]>, flags: &str) -> Strin
         .collect()
 }
 
+pub(super) fn broker_with(file: &str) -> Mqd {
+    let mqd = Mqd::fresh(&[]);
+    apply(&mqd, file, "");
+    mqd
+}
+
 #[test]
 fn a_file_is_applied_once_in_whatever_form_it_was_saved() {
     let mqd = Mqd::fresh(&[]);

@@ -1,6 +1,6 @@
 //! `mqctl apply` removes what an entry lacks, and reports or prunes the objects that a file lacks.
 
-use super::apply::{MATCHES, apply, try_apply};
+use super::apply::{MATCHES, apply, broker_with, try_apply};
 use super::{PASSWORD, STATE, has_access, local, run, write};
 use mq_tests::process::{Mqd, scratch};
 
@@ -35,12 +35,6 @@ connections = 7
 "retention.ms" = -1
 compression.type = "zstd"
 "#;
-
-fn broker_with(file: &str) -> Mqd {
-    let mqd = Mqd::fresh(&[]);
-    apply(&mqd, file, "");
-    mqd
-}
 
 #[track_caller]
 fn assert_exits(mqd: &Mqd, file: &str, flags: &str, code: i32, part: &str) {
@@ -116,7 +110,7 @@ fn an_acl_can_change_its_semantics_and_a_declared_principal_loses_its_last_acl()
 }
 
 #[test]
-fn objects_that_the_file_lacks_are_reported_and_only_users_and_acls_are_pruned() {
+fn objects_that_the_file_lacks_are_reported_and_users_and_acls_are_pruned() {
     let others = "[[topics]]\nname = 'other'\n[[queues]]\ntopic = 'other'\ngroup = 'g'\n[[roles]]\nname = 'spare'\n\
                   [[users]]\nname = 'intern'\npassword_env = 'SECRET'\nroles = ['admin']\n\
                   [[acls]]\nprincipal = 'intern'\nresource = 'topic:other'\ndeny = ['write']\n";

@@ -7,6 +7,7 @@ mod first_start;
 mod replaced_service;
 mod restarts;
 mod round_trip;
+mod schedules;
 
 use mq_tests::process::{Mqd, program};
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@ use mq_broker::access::{ADMIN_ROLE, AlterUser, Change, CreateUser, Rule, Rules};
 use mq_broker::api::Error;
 use mq_broker::auth::Password;
 use mq_broker::controller::Request;
+use mq_broker::schedules::ScheduleDefinition;
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
 
@@ -31,6 +32,15 @@ pub(super) enum StateAction {
         group: String,
         configs: ConfigChange,
     },
+    Schedule(ScheduleChange),
+    DeleteSchedule(String),
+}
+
+/// A schedule to create or change. `None` leaves a property as it is.
+pub(super) struct ScheduleChange {
+    pub(super) name: String,
+    pub(super) definition: Option<ScheduleDefinition>,
+    pub(super) is_paused: Option<bool>,
 }
 
 /// A user to create or change. `None` leaves a property as it is.
@@ -73,6 +83,10 @@ pub(super) enum Phase {
     TopicDefaults,
     Topics,
     Queues,
+    /// Deletions make room for new schedules.
+    DeletedSchedules,
+    /// A queue may start at the end of its topic, so it must exist before the first tick.
+    Schedules,
     /// A change of the caller's own password or roles may end its session.
     Caller,
 }
@@ -99,6 +113,8 @@ impl StateAction {
             StateAction::TopicDefaults(_) => Phase::TopicDefaults,
             StateAction::Topic(_) => Phase::Topics,
             StateAction::Queue { .. } => Phase::Queues,
+            StateAction::DeleteSchedule(_) => Phase::DeletedSchedules,
+            StateAction::Schedule(_) => Phase::Schedules,
         }
     }
 
@@ -110,6 +126,7 @@ impl StateAction {
             StateAction::Queue { topic, group, configs } => {
                 session.queues().check_start(topic, group, &configs.set)
             }
+            StateAction::Schedule(schedule) => schedule.check(session).await,
             _ => Ok(()),
         }
     }
@@ -131,6 +148,8 @@ impl StateAction {
             StateAction::Queue { topic, group, configs: ConfigChange { set, unset } } => {
                 session.queues().configure_from_file(topic, group, set.clone(), unset.clone()).await.map(drop)
             }
+            StateAction::Schedule(schedule) => schedule.apply(session).await,
+            StateAction::DeleteSchedule(name) => session.schedules().delete(name).await.map(drop),
         };
         let exists = [ErrorReason::RoleExists, ErrorReason::UserExists, ErrorReason::TopicExists];
         applied.or_else(|error| if exists.contains(&error.reason()) { Ok(()) } else { Err(error) })
@@ -176,6 +195,27 @@ impl ConfigChange {
     async fn send_as_defaults(&self, session: &BrokerSession, validate_only: bool) -> Result<(), Error> {
         let calls = session.configs_to_alter();
         calls.change_topic_defaults(self.set.clone(), self.unset.clone(), validate_only).await.map(drop)
+    }
+}
+
+impl ScheduleChange {
+    async fn check(&self, session: &BrokerSession) -> Result<(), Error> {
+        let Some(definition) = &self.definition else { return Ok(()) };
+        match session.schedules().set(definition.clone(), true).await {
+            // The plan has made sure that the file creates the topic.
+            Err(error) if error.reason() == ErrorReason::UnknownTopic => Ok(()),
+            checked => checked.map(drop),
+        }
+    }
+
+    async fn apply(&self, session: &BrokerSession) -> Result<(), Error> {
+        if let Some(definition) = &self.definition {
+            session.schedules().set(definition.clone(), false).await?;
+        }
+        if let Some(is_paused) = self.is_paused {
+            session.schedules().pause(&self.name, is_paused).await?;
+        }
+        Ok(())
     }
 }
 

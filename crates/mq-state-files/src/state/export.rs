@@ -1,18 +1,21 @@
 //! Writes the state of the cluster as a state file. Passwords cannot be exported, since only keys are stored.
 
+use super::plan_schedules::timing_entries;
 use super::resource;
 use crate::import::{catch_up_as_administrator, on_own_thread};
 use futures::future::BoxFuture;
-use mq_broker::BrokerSession;
 use mq_broker::access::{Access, Origin, Quota};
 use mq_broker::api::Error;
 use mq_broker::image::{DeclaredQueue, Image, Topic};
+use mq_broker::schedules::{ScheduleDefinition, ScheduleHeader};
+use mq_broker::{BrokerSession, VisibleSchedule};
+use mq_notation::json_record::encode_hex;
 use mq_notation::state_file::quoted;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HEADING: &str = "# The state of an mq cluster, for `mqctl apply`. To set a user's password, add password_file or password_env.\n";
 
-/// The cluster's topic defaults, topics, queues, roles, users, ACLs and quotas.
+/// The cluster's topic defaults, topics, queues, schedules, roles, users, ACLs and quotas.
 ///
 /// # Errors
 /// The client is no administrator.
@@ -22,6 +25,9 @@ pub fn export_state(session: &BrokerSession) -> BoxFuture<'_, Result<String, Err
         on_own_thread(session, |session| {
             let mut text = HEADING.to_owned();
             write_topics(&mut text, &session.image());
+            for schedule in session.schedules().visible() {
+                write_schedule(&mut text, &schedule);
+            }
             write_access(&mut text, &*session.access().all_to_describe()?);
             Ok(text)
         })
@@ -76,6 +82,50 @@ fn write_topics(text: &mut String, image: &Image) {
             ];
             write_table(text, "[[queues]]", entries);
         }
+    }
+}
+
+fn write_schedule(text: &mut String, visible: &VisibleSchedule) {
+    let definition = &visible.schedule.definition;
+    let mut entries = vec![("name", quoted(&definition.name)), ("topic", quoted(&definition.topic))];
+    entries.extend(timing_entries(definition));
+    if visible.schedule.is_paused {
+        entries.push(("paused", "true".to_owned()));
+    }
+
+    // Without this mark, the entry would stand for a null record, and replace the real one.
+    if visible.is_record_hidden {
+        entries.push(("record_hidden", "true # the exporting user may not read the topic".to_owned()));
+    } else {
+        entries.extend(record_entries(definition));
+    }
+    write_table(text, "[[schedules]]", entries);
+}
+
+fn record_entries(definition: &ScheduleDefinition) -> Vec<(&'static str, String)> {
+    let mut entries = Vec::new();
+    entries.extend(definition.key.as_deref().map(|key| bytes_entry("key", "key_hex", key)));
+    entries.extend(definition.value.as_deref().map(value_entry));
+    if !definition.headers.is_empty() {
+        let headers = Vec::from_iter(definition.headers.iter().map(header_table));
+        entries.push(("headers", format!("[{}]", headers.join(", "))));
+    }
+    entries
+}
+
+fn header_table(header: &ScheduleHeader) -> String {
+    let entries = [Some(("key", quoted(&header.key))), header.value.as_deref().map(value_entry)];
+    inline_table(entries.into_iter().flatten().map(|(key, value)| (key.to_owned(), value)))
+}
+
+fn value_entry(value: &[u8]) -> (&'static str, String) {
+    bytes_entry("value", "value_hex", value)
+}
+
+fn bytes_entry(text_key: &'static str, hex_key: &'static str, bytes: &[u8]) -> (&'static str, String) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (text_key, quoted(text)),
+        Err(_) => (hex_key, quoted(&encode_hex(bytes))),
     }
 }
 

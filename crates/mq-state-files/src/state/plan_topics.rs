@@ -113,7 +113,7 @@ fn resulting(
 }
 
 /// Reports the item with which a count exceeds its limit. The controller checks each item only by itself.
-fn add_within(
+pub(super) fn add_within(
     plan: &mut StatePlan<'_>,
     place: &Place,
     count: &mut usize,
