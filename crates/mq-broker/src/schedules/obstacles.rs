@@ -13,7 +13,7 @@ use mq_types::{FindingCode, QuorumId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// What the metadata shows to prevent a schedule's ticks, and what to do. Nothing is audited, since this is asked often.
+/// The reason in the metadata why a schedule cannot fire, and what to do. Nothing is audited, since this is asked often.
 pub(crate) fn obstacle(node: &Node, image: &Image, schedule: &StoredSchedule) -> Option<String> {
     let topic = &schedule.definition.topic;
     if image.topic(topic).is_none() {

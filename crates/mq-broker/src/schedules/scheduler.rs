@@ -28,7 +28,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// How many offers are open at a time. Those of one partition share their syncs.
 const OFFERS_MAX_COUNT: usize = 256;
 
-/// What the task and its rounds of offers share.
+/// The state that the task shares with its rounds. A round offers the due ticks of one partition.
 struct Scheduler {
     node: Arc<Node>,
     refusals: Arc<Refusals>,
@@ -142,7 +142,7 @@ impl Partitions {
     }
 }
 
-/// What has become of an offer that has not failed.
+/// The result of an offer that has not failed.
 struct Offered {
     /// The schedule's last tick.
     last_ms: Option<i64>,

@@ -86,28 +86,37 @@ impl ScheduleCalls<'_> {
         let old = image.schedules.get(&definition.name);
 
         // The replicas of an application have different addresses, which must not count as a change.
-        let own = client.acting_user();
-        let kept =
-            old.filter(|old| obstacle(node, &image, old).is_none()).and_then(|old| old.acting_user.clone());
-        let user = kept.filter(|kept| kept.name == own.name).unwrap_or(own);
+        let mut user = client.acting_user();
+        if let Some(old) = old
+            && let Some(stored) = &old.acting_user
+            && stored.name == user.name
+            && !stored.is_deleted
+            && obstacle(node, &image, old).is_none()
+        {
+            user = stored.clone();
+        }
         self.change(definition.clone(), ScheduleAction::Set(user), validate_only).await?;
         if !validate_only {
             client.count_if_error(keep_topic(node, &topic).await)?;
         }
 
-        let now_ms = wall_ms();
         let created = old.is_none();
         let changed = old.is_none_or(|old| old.definition != definition);
-        let stored = node.images.current().schedules.get(&definition.name).cloned();
-        let stored = stored.filter(|it| it.definition.has_timing_of(&definition)).unwrap_or_else(|| {
-            Arc::new(StoredSchedule { definition, anchor_ms: now_ms, ..StoredSchedule::default() })
-        });
-        let timing = Timing::of(&stored).ok().filter(|_| old.is_none_or(|old| !old.is_paused));
-        Ok(ScheduleSet {
-            created,
-            changed,
-            next_ms: timing.and_then(|it| it.next_tick(Some(now_ms), now_ms)),
-        })
+        let is_paused = old.is_some_and(|old| old.is_paused);
+        let next_ms = if is_paused { None } else { self.upcoming_ms(definition) };
+        Ok(ScheduleSet { created, changed, next_ms })
+    }
+
+    /// The first future tick of a definition that was just set. If it was only validated, an interval would begin now.
+    fn upcoming_ms(self, definition: ScheduleDefinition) -> Option<i64> {
+        let now_ms = wall_ms();
+        let image = self.client.node().images.current();
+        let stored =
+            image.schedules.get(&definition.name).filter(|it| it.definition.has_timing_of(&definition));
+        let anchor_ms = stored.map_or(now_ms, |stored| stored.anchor_ms);
+        let schedule =
+            StoredSchedule { definition, anchor_ms, since_ms: now_ms, ..StoredSchedule::default() };
+        Timing::of(&schedule).ok()?.next_tick(None, now_ms)
     }
 
     /// Refuses now what the topic would refuse at each tick.

@@ -185,9 +185,16 @@ async fn a_list_has_pages_and_filters() {
         ("", "c", "", "c>"),
         ("", "cc", "", ">"),
     ] {
-        let (topic, name, page_token) = (topic.into(), name.into(), page_token.into());
         let page = running
-            .list_schedules("", v1::ListSchedulesRequest { page_size: 2, page_token, topic, name })
+            .list_schedules(
+                "",
+                v1::ListSchedulesRequest {
+                    page_size: 2,
+                    page_token: page_token.into(),
+                    topic: topic.into(),
+                    name: name.into(),
+                },
+            )
             .await;
         let names = String::from_iter(page.schedules.into_iter().map(|info| info.schedule.unwrap().name));
         assert_eq!(format!("{names}>{}", page.next_page_token), expected);

@@ -7,8 +7,10 @@ use super::{StoredSchedule, Timing};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How soon a tick whose offer has failed is offered again.
-const RETRY_MS: u64 = 500;
+/// The pause after a failed offer doubles within these bounds, because thousands of schedules may share one full queue. It stays
+/// far below the time after which a tick counts as missed.
+const RETRY_MS_MIN: u64 = 500;
+const RETRY_MS_MAX: u64 = 8_000;
 
 /// A tick to offer to the partition.
 #[derive(Clone, Debug)]
@@ -39,6 +41,8 @@ struct Entry {
     tick_ms: Option<i64>,
     /// No offer is made before this time.
     held_until_ms: i64,
+    /// The pause after the next failure.
+    retry_ms: u64,
 }
 
 impl Entry {
@@ -73,6 +77,7 @@ impl Agenda {
                         last_ms: None,
                         tick_ms,
                         held_until_ms: i64::MIN,
+                        retry_ms: RETRY_MS_MIN,
                     }
                 }
             };
@@ -117,6 +122,7 @@ impl Agenda {
     pub fn answered(&mut self, name: &str, last_ms: Option<i64>, now_ms: i64) {
         let Some(entry) = self.entries.get_mut(name) else { return };
         entry.last_ms = last_ms;
+        entry.retry_ms = RETRY_MS_MIN;
         entry.plan(now_ms);
 
         self.seen_ms = self.seen_ms.max(now_ms);
@@ -125,7 +131,10 @@ impl Agenda {
 
     /// An offer for this schedule has failed, or has no reply. It is made again after a pause.
     pub fn failed(&mut self, name: &str, now_ms: i64) {
-        self.hold(name, RETRY_MS, now_ms);
+        let Some(entry) = self.entries.get_mut(name) else { return };
+        let pause_ms = entry.retry_ms;
+        entry.retry_ms = RETRY_MS_MAX.min(2 * pause_ms);
+        self.hold(name, pause_ms, now_ms);
     }
 
     /// Makes no offer for this schedule during the pause, which ends early if the clock is set back.

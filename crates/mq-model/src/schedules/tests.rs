@@ -11,8 +11,13 @@ const DAY: i64 = 24 * HOUR;
 const START: i64 = 20_000 * DAY;
 
 fn definition(cron: &str, every_ms: i64) -> ScheduleDefinition {
-    let (name, topic) = ("s".to_owned(), "t".to_owned());
-    ScheduleDefinition { name, topic, cron: cron.to_owned(), every_ms: every_ms as u64, ..Default::default() }
+    ScheduleDefinition {
+        name: "s".to_owned(),
+        topic: "t".to_owned(),
+        cron: cron.to_owned(),
+        every_ms: every_ms as u64,
+        ..Default::default()
+    }
 }
 
 /// An agenda with a partition that takes each offer which names its last tick.
@@ -118,6 +123,19 @@ fn an_offer_that_fails_while_the_clock_is_far_ahead_is_repeated_once_it_is_corre
     let mut leader = Leader::of(definition("", SECOND));
     leader.agenda.failed("s", START + DAY);
     assert_eq!(leader.fired([SECOND]), [SECOND]);
+}
+
+#[test]
+fn the_pause_after_a_failed_offer_grows_to_its_limit() {
+    let mut leader = Leader::of(definition("", SECOND));
+    let mut offered_at = Vec::new();
+    for at in (0..30 * SECOND).step_by(100) {
+        if !leader.agenda.due(START + at).is_empty() {
+            leader.agenda.failed("s", START + at);
+            offered_at.push(at);
+        }
+    }
+    assert_eq!(offered_at, [1_000, 1_500, 2_500, 4_500, 8_500, 16_500, 24_500]);
 }
 
 #[test]
