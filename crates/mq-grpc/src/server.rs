@@ -109,7 +109,11 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
                 .max_decoding_message_size(decode_bytes_max),
         )
         .add_service(ConsumerServiceServer::new(Consumer).accept_compressed(Gzip))
-        .add_service(AdminServiceServer::new(Admin).accept_compressed(Gzip))
+        .add_service(
+            AdminServiceServer::new(Admin)
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(decode_bytes_max),
+        )
         .add_service(ClusterServiceServer::new(Cluster).accept_compressed(Gzip))
         .add_service(GroupServiceServer::new(Group).accept_compressed(Gzip))
         .add_service(QueueServiceServer::new(Queue).accept_compressed(Gzip))

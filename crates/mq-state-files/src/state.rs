@@ -40,7 +40,7 @@ const CHECKS_AT_ONCE_MAX: usize = 500;
 pub struct StateOptions {
     /// The passwords that the file refers to, by user.
     pub passwords: BTreeMap<String, String>,
-    /// Whether the schedules, users and ACLs that the file lacks are removed, instead of reported.
+    /// Whether the users and ACLs that the file lacks are removed, instead of reported.
     pub prunes: bool,
 }
 

@@ -18,7 +18,7 @@ pub struct Apply {
     /// As --dry-run, but exit with 3 if the file requires changes, and with 4 if it only lacks some objects
     #[arg(long)]
     pub check: bool,
-    /// Also delete the schedules, users and ACLs that the file lacks
+    /// Also delete the users and ACLs that the file lacks
     #[arg(long)]
     pub prune: bool,
     /// Do not ask before changes that can delete records

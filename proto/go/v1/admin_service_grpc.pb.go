@@ -77,11 +77,11 @@ type AdminServiceClient interface {
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
 	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
-	// rules of each principal that the file names are complete too. No topic, queue or role is ever deleted.
+	// rules of each principal that the file names are complete too. No topic, queue, schedule or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error)
-	// Returns the topic defaults, topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// Returns the topic defaults, topics, queues, schedules, roles, users, rules and quotas as a state file, without passwords.
 	// For: operators.
 	// Needs: an administrator.
 	ExportState(ctx context.Context, in *ExportStateRequest, opts ...grpc.CallOption) (*ExportStateResponse, error)
@@ -250,11 +250,11 @@ type AdminServiceServer interface {
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
 	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
-	// rules of each principal that the file names are complete too. No topic, queue or role is ever deleted.
+	// rules of each principal that the file names are complete too. No topic, queue, schedule or role is ever deleted.
 	// For: operators.
 	// Needs: an administrator.
 	ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error)
-	// Returns the topic defaults, topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// Returns the topic defaults, topics, queues, schedules, roles, users, rules and quotas as a state file, without passwords.
 	// For: operators.
 	// Needs: an administrator.
 	ExportState(context.Context, *ExportStateRequest) (*ExportStateResponse, error)

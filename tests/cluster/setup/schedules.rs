@@ -119,14 +119,14 @@ fn a_pause_changes_only_if_the_file_mentions_it() {
 }
 
 #[test]
-fn a_schedule_that_the_file_lacks_is_kept_unless_it_is_pruned() {
+fn a_schedule_that_the_file_lacks_is_listed_and_never_pruned() {
     let mqd = broker_with(REPORT);
     local(&mqd, "schedule set other jobs --every 1h");
     let (code, printed) = try_apply(&mqd, REPORT, "--check");
     assert!(code == 4 && printed.contains("? schedule other\n"), "{code}: {printed}");
 
-    assert_eq!(apply(&mqd, REPORT, "--prune"), "- schedule other\nmade 1 change\n");
-    assert_eq!(apply(&mqd, REPORT, "--check"), MATCHES);
+    apply(&mqd, REPORT, "--prune");
+    assert_eq!(described(&mqd, "other")["paused"], false);
 }
 
 #[test]
@@ -177,15 +177,15 @@ fn schedules_that_together_exceed_the_limit_are_refused_before_any_is_set() {
     let entry = |number| {
         format!("[[schedules]]\nname = 's{number}'\ntopic = 'jobs'\nevery = '1h'\nvalue = '{value}'\n")
     };
-    // The limit is larger than one request, so two earlier files take most of it.
-    let file = |first: u32| format!("{REPORT}{}", String::from_iter((first..first + 50).map(entry)));
-    let mqd = broker_with(&file(0));
-    apply(&mqd, file(50), "");
-
-    let (code, printed) = try_apply(&mqd, file(100), "");
+    let file = |count: u32| format!("{REPORT}{}", String::from_iter((0..count).map(entry)));
+    let mqd = broker_with(REPORT);
+    let (code, printed) = try_apply(&mqd, file(140), "");
     assert!(code == 1 && printed.contains("(bytes of all schedules)"), "{code}: {printed}");
-    assert!(!local(&mqd, "schedule list").contains("s100"));
-    apply(&mqd, file(100), "--prune");
+    assert!(!local(&mqd, "schedule list").contains("s0"));
+
+    // This file is larger than gRPC's default limit of 4 MiB.
+    apply(&mqd, file(80), "");
+    assert_eq!(apply(&mqd, local(&mqd, "export"), "--check"), MATCHES);
 }
 
 #[test]

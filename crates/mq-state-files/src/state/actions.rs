@@ -33,7 +33,6 @@ pub(super) enum StateAction {
         configs: ConfigChange,
     },
     Schedule(ScheduleChange),
-    DeleteSchedule(String),
 }
 
 /// A schedule to create or change. `None` leaves a property as it is.
@@ -83,8 +82,6 @@ pub(super) enum Phase {
     TopicDefaults,
     Topics,
     Queues,
-    /// Deletions make room for new schedules.
-    DeletedSchedules,
     /// A queue may start at the end of its topic, so it must exist before the first tick.
     Schedules,
     /// A change of the caller's own password or roles may end its session.
@@ -113,7 +110,6 @@ impl StateAction {
             StateAction::TopicDefaults(_) => Phase::TopicDefaults,
             StateAction::Topic(_) => Phase::Topics,
             StateAction::Queue { .. } => Phase::Queues,
-            StateAction::DeleteSchedule(_) => Phase::DeletedSchedules,
             StateAction::Schedule(_) => Phase::Schedules,
         }
     }
@@ -149,7 +145,6 @@ impl StateAction {
                 session.queues().configure_from_file(topic, group, set.clone(), unset.clone()).await.map(drop)
             }
             StateAction::Schedule(schedule) => schedule.apply(session).await,
-            StateAction::DeleteSchedule(name) => session.schedules().delete(name).await.map(drop),
         };
         let exists = [ErrorReason::RoleExists, ErrorReason::UserExists, ErrorReason::TopicExists];
         applied.or_else(|error| if exists.contains(&error.reason()) { Ok(()) } else { Err(error) })

@@ -1,6 +1,7 @@
 //! Compares the schedules of a state file with those of the cluster.
 //!
-//! A schedule that matches its entry is not set again, so it keeps the user whose permissions its ticks need.
+//! A schedule that matches its entry is not set again, so it keeps the user whose permissions its ticks need. No schedule is
+//! pruned, because applications set their own, and nothing would show that their jobs have stopped.
 
 use super::StatePlan;
 use super::actions::{ScheduleChange, StateAction};
@@ -43,10 +44,8 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
     };
 
     let stated = BTreeSet::from_iter(file.schedules.iter().map(|entry| entry.name.get_ref()));
-    for definition in visible.iter().map(|it| &it.schedule.definition) {
-        if !stated.contains(&definition.name) {
-            schedules.unlisted(definition);
-        }
+    for name in existing.keys().filter(|name| !stated.contains(*name)) {
+        schedules.plan.report.not_listed(&format_args!("schedule {name}"));
     }
     for entry in &file.schedules {
         schedules.entry(entry, existing.get(entry.name.get_ref()).copied());
@@ -54,16 +53,6 @@ pub(super) fn plan(plan: &mut StatePlan<'_>, session: &BrokerSession) {
 }
 
 impl SchedulePlan<'_, '_> {
-    fn unlisted(&mut self, definition: &ScheduleDefinition) {
-        let name = &definition.name;
-        if !self.plan.options.prunes {
-            return self.plan.report.not_listed(&format_args!("schedule {name}"));
-        }
-        self.release(definition);
-        let action = StateAction::DeleteSchedule(name.clone());
-        self.plan.add(&Place::of_file("schedules"), action, [format!("- schedule {name}")]);
-    }
-
     fn entry(&mut self, entry: &file::Schedule, existing: Option<&VisibleSchedule>) {
         let name = entry.name.get_ref();
         let Some(place) = self.plan.begin("schedules", name, &entry.name) else { return };
@@ -110,9 +99,9 @@ impl SchedulePlan<'_, '_> {
             return false;
         }
 
-        if let Some(before) = before {
-            self.release(before);
-        }
+        // The replaced definition may be newer than the image that was counted.
+        let replaced_bytes = before.map_or(0, ScheduleDefinition::counted_bytes);
+        self.counted_bytes = self.counted_bytes.saturating_sub(replaced_bytes);
         let limit = (self.counted_bytes_max, "bytes of all schedules");
         add_within(self.plan, place, &mut self.counted_bytes, stated.counted_bytes(), limit);
         true
@@ -136,11 +125,6 @@ impl SchedulePlan<'_, '_> {
             return Some(format!("the file makes {topic:?} a compacted topic, so the record needs a key"));
         }
         None
-    }
-
-    /// Subtracts a definition that is deleted or replaced. It may be newer than the image that was counted.
-    fn release(&mut self, definition: &ScheduleDefinition) {
-        self.counted_bytes = self.counted_bytes.saturating_sub(definition.counted_bytes());
     }
 }
 
