@@ -43,12 +43,11 @@ pub struct Rounds {
 /// # Errors
 /// The program was moved out of its target directory.
 pub fn target_dir() -> Result<PathBuf> {
-    let program = std::env::current_exe().context("this program does not know where it is")?;
-    let target =
-        program.ancestors().nth(3).filter(|_| program.parent().is_some_and(|dir| dir.ends_with("deps")));
-    target.map(Path::to_owned).with_context(|| {
-        format!("{} is not in target/<profile>/deps: run it with `cargo bench`", program.display())
-    })
+    let profile_dir = mq_tests::process::profile_dir();
+    let target = profile_dir.as_deref().and_then(Path::parent);
+    target
+        .map(Path::to_owned)
+        .context("this program is not in its target directory: run it with `cargo bench`")
 }
 
 /// Builds the broker and `mqctl` with the profile for releases, and returns the broker's path.

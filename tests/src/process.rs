@@ -3,6 +3,7 @@
 //! A broker creates, renames and deletes files at any time, so a test that reads them meanwhile fails now and then.
 //! [`Mqd::data_dir`] therefore gives them out only after the process has ended.
 
+pub use mq_wait::profile_dir;
 use mq_wait::{LONG, require, wait_for};
 use rustix::process::{Pid, Signal};
 use std::fs::File;
@@ -32,13 +33,10 @@ pub struct Mqd {
     scratch: Option<tempfile::TempDir>,
 }
 
-/// Finds a program under test: in `MQ_BIN_DIR`, or beside the program of this test.
+/// Finds a program under test: in `MQ_BIN_DIR`, or among those of this test's profile.
 pub fn program(name: &str) -> PathBuf {
-    let dir = std::env::var_os("MQ_BIN_DIR").map(PathBuf::from).unwrap_or_else(|| {
-        let own = std::env::current_exe().expect("a process knows its program");
-        own.parent().and_then(Path::parent).expect("tests run from target/<profile>/deps").to_owned()
-    });
-    let path = dir.join(name);
+    let dir = std::env::var_os("MQ_BIN_DIR").map(PathBuf::from).or_else(profile_dir);
+    let path = dir.expect("a test outside its target directory needs MQ_BIN_DIR").join(name);
     assert!(path.exists(), "{} is missing: build it first (cargo build --bins)", path.display());
     path
 }

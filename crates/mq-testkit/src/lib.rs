@@ -22,13 +22,11 @@ pub use port::{Port, listen, listen_at};
 /// A new directory in `target/tmp`. `/tmp` may be in memory, where a sync does nothing.
 #[must_use]
 pub fn directory() -> TempDir {
-    let program = std::env::current_exe().expect("the test program has a path");
-    if !program.parent().is_some_and(|parent| parent.ends_with("deps")) {
-        // The examples of the documentation are built outside the target directory.
+    let Some(profile_dir) = mq_wait::profile_dir() else {
         return tempfile::tempdir().expect("there is a temporary directory");
-    }
+    };
 
-    let scratch = program.ancestors().nth(3).expect("tests are in target/PROFILE/deps").join("tmp");
+    let scratch = profile_dir.with_file_name("tmp");
     std::fs::create_dir_all(&scratch).expect("the target directory is writable");
     tempfile::tempdir_in(scratch).expect("the target directory is writable")
 }

@@ -3,6 +3,10 @@
 //! An attempt returns `Result<T, String>`, where the error says what is still missing. The last error becomes the message of
 //! the failure.
 
+mod profile_dir;
+
+pub use profile_dir::profile_dir;
+
 use std::panic::Location;
 use std::time::{Duration, Instant};
 
