@@ -16,6 +16,7 @@ pub(crate) mod findings;
 mod lock_token;
 mod maintenance;
 mod publisher;
+mod pull_order;
 mod queue;
 mod subscription;
 
@@ -60,6 +61,7 @@ pub(crate) struct Queues {
     pub(crate) exchanges: AttachedExchanges,
     pub(crate) publisher: Publisher,
     pub(crate) discards: discards::UnreportedDiscards,
+    pub(crate) pull_order: pull_order::PullOrder,
     held_locks: Option<Arc<subscription::HeldLocks>>,
     last_number: AtomicU64,
     /// How many partitions the cluster may have.
@@ -84,6 +86,7 @@ impl Queues {
             producer_ids,
             exchanges: Default::default(),
             discards: Default::default(),
+            pull_order: Default::default(),
             last_number: Default::default(),
             partitions_max,
             is_stop_expected: Default::default(),

@@ -68,6 +68,11 @@ impl ResolvedQueue {
         }
     }
 
+    /// Whether `rate.max` was set when the queue was resolved.
+    pub(crate) fn has_rate(&self) -> bool {
+        self.configs().contains_key(QueueConfig::RATE_MAX)
+    }
+
     /// The configs that were set when the queue was resolved.
     pub fn configs(&self) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();

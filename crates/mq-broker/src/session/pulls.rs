@@ -11,6 +11,16 @@ use mq_node::jittered;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// How long a pull waits for the rate in one partition before it tries the others again. That partition may have run empty.
+const THROTTLED_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// The result of one pass over the partitions.
+struct PassOutcome<'a> {
+    locked: Vec<Locked>,
+    /// For each queue whose records wait for its rate, the partition that is in line for a permit.
+    throttled: Vec<&'a QueuePartition>,
+}
+
 impl QueueCalls<'_> {
     /// Chooses whether the locks of [`QueueCalls::pull`] outlast their leader.
     #[must_use]
@@ -31,30 +41,51 @@ impl QueueCalls<'_> {
         lock_ms: u32,
     ) -> Result<Vec<Locked>, Error> {
         let deadline = Instant::now() + wait;
-        let mut candidates = Vec::from_iter(from);
-        // Partitions take turns in coming first.
-        candidates.rotate_left(rand::random_range(0..from.len().max(1)));
+        let order = &self.client.parts.queues.pull_order;
+        let mut candidates = order.of(from);
         loop {
-            let locked = self.take(&candidates, credit, lock_ms, candidates.len() == from.len()).await?;
+            let PassOutcome { locked, throttled } =
+                self.take(&candidates, credit, lock_ms, candidates.len() == from.len()).await?;
             if !locked.is_empty() || Instant::now() >= deadline || credit.is_empty() {
                 return Ok(locked);
             }
-            candidates = Vec::from_iter(self.until_ready(from, credit, deadline).await?);
+
+            // A request that waits on after its caller has gone would take a permit too, so one partition waits for its queue.
+            let is_watched = |of: &&QueuePartition| {
+                throttled.iter().all(|first| first.queue.id != of.queue.id || first.partition == of.partition)
+            };
+            let until = if throttled.is_empty() {
+                deadline
+            } else {
+                deadline.min(Instant::now() + THROTTLED_WAIT_MAX)
+            };
+            let watched = Vec::from_iter(from.iter().filter(is_watched));
+            let ready = self.until_ready(&watched, credit, until).await?;
+
+            candidates = Vec::from_iter(ready);
+            if !throttled.is_empty() || ready.is_some_and(|of| of.queue.has_rate()) {
+                candidates.extend(
+                    order
+                        .of(from)
+                        .into_iter()
+                        .filter(|of| ready.is_none_or(|ready| !std::ptr::eq(ready, *of))),
+                );
+            }
         }
     }
 
     /// Waits for a partition that has records, for some seconds at most.
-    pub(crate) async fn until_ready(
+    pub(crate) async fn until_ready<'a>(
         self,
-        from: &[QueuePartition],
+        from: &[&'a QueuePartition],
         credit: Credit,
         deadline: Instant,
-    ) -> Result<Option<&QueuePartition>, Error> {
+    ) -> Result<Option<&'a QueuePartition>, Error> {
         let left = deadline.saturating_duration_since(Instant::now());
         let wait_ms = left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32;
         let prefetch = Prefetch { records: credit.records, bytes: credit.bytes, ..Prefetch::default() };
         let ask = Pull { prefetch: Some(prefetch), ..Credit::NONE.pull(wait_ms, 0) };
-        let asking = from.iter().map(|of| {
+        let asking = from.iter().map(|&of| {
             let asked = self.pull_for(of, ask.clone());
             async move { (of, asked.await) }
         });
@@ -77,19 +108,26 @@ impl QueueCalls<'_> {
     }
 
     /// Locks what is ready in these partitions. One without a leader is passed over, unless `are_all` and none has one.
-    async fn take(
+    /// Of a queue with a rate, no partition is asked after the first that has records.
+    async fn take<'a>(
         self,
-        from: &[&QueuePartition],
+        from: &[&'a QueuePartition],
         mut credit: Credit,
         lock_ms: u32,
         are_all: bool,
-    ) -> Result<Vec<Locked>, Error> {
-        let (mut all, mut failures) = (Vec::new(), Vec::new());
+    ) -> Result<PassOutcome<'a>, Error> {
+        let mut all = Vec::new();
+        let mut throttled = Vec::new();
+        let mut failures = Vec::new();
+        let mut passed_queues = Vec::new();
         let client =
             if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
-        for of in from {
+        for &of in from {
             if credit.is_empty() {
                 break;
+            }
+            if passed_queues.contains(&of.queue.id) {
+                continue;
             }
 
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
@@ -97,7 +135,10 @@ impl QueueCalls<'_> {
             match client.queues().pull_for(of, pull).await {
                 Ok(pulled) if pulled.deliveries.first().is_some_and(|first| first.is_isolated) => {
                     if all.is_empty() {
-                        return Ok(Vec::from_iter(Locked::new(of, pulled)));
+                        return Ok(PassOutcome {
+                            locked: Vec::from_iter(Locked::new(of, pulled)),
+                            throttled,
+                        });
                     }
                     // The leader cannot know of the other records. This one is delivered when its partition comes first.
                     client
@@ -105,8 +146,16 @@ impl QueueCalls<'_> {
                         .give_back(of, pulled.deliveries.iter().map(|it| it.token).collect())
                         .await;
                 }
+                Ok(pulled) if pulled.is_throttled => {
+                    passed_queues.push(of.queue.id);
+                    throttled.push(of);
+                }
                 Ok(pulled) => {
                     let locked = Locked::new(of, pulled);
+                    if locked.is_some() && of.queue.has_rate() {
+                        passed_queues.push(of.queue.id);
+                        self.client.parts.queues.pull_order.count_pull(of.queue.id);
+                    }
                     credit = locked.as_ref().map_or(credit, |it| {
                         credit.less(Credit {
                             records: it.deliveries.len() as u64,
@@ -120,6 +169,6 @@ impl QueueCalls<'_> {
             }
         }
         let have_all_failed = are_all && failures.len() == from.len();
-        failures.pop().filter(|_| have_all_failed).map_or(Ok(all), Err)
+        failures.pop().filter(|_| have_all_failed).map_or(Ok(PassOutcome { locked: all, throttled }), Err)
     }
 }

@@ -21,6 +21,7 @@ mod orphans;
 mod peers;
 mod produce;
 mod queues;
+mod rates;
 mod read;
 mod rebalance;
 mod resumed_searches;

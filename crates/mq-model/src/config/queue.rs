@@ -149,6 +149,8 @@ impl QueueConfig {
     pub const PAUSED: &str = PAUSED.name;
     /// The name of the config that pauses a queue until a time.
     pub const PAUSED_UNTIL_MS: &str = PAUSED_UNTIL_MS.name;
+    /// The name of the config that limits the rate of deliveries.
+    pub const RATE_MAX: &str = RATE_MAX.name;
     /// Pauses, rate limits and limits for keys, which an older leader would ignore.
     pub const FLOW_CONTROL: Feature = Feature { name: "flow control of queues", level: Level::SIXTEENTH };
 

@@ -200,6 +200,10 @@ fn lack_of_room(queue: &Queue, context: &TurnContext<'_>) -> Option<&'static str
         None
     } else if queue.consumers.subscribers_count > 0 {
         Some("its consumers have reached their prefetch limit, or are reading slowly or throttled by a quota")
+    } else if queue.config.throttle.rate.is_some() {
+        Some(
+            "no consumer asks for records here; under rate.max, polling consumers ask one partition at a time",
+        )
     } else {
         Some("no consumer asks for records")
     }

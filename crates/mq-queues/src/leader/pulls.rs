@@ -182,8 +182,14 @@ impl Queue {
 
     /// Whether there are records, and the lender has yet to say whether they may be delivered.
     fn awaits_permits(&mut self, context: &TurnContext<'_>) -> bool {
-        let is_unanswered = self.allowed_count(context) == 0 && !self.permits.is_deferred();
-        is_unanswered && !self.is_stopped(context) && deliverable_count(self, 1, context) > 0
+        !self.permits.is_deferred() && self.is_throttled(context)
+    }
+
+    /// Whether there are records that lack only a permit.
+    fn is_throttled(&mut self, context: &TurnContext<'_>) -> bool {
+        self.allowed_count(context) == 0
+            && !self.is_stopped(context)
+            && deliverable_count(self, 1, context) > 0
     }
 
     pub(super) fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
@@ -242,8 +248,10 @@ impl Queue {
                 if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, context)) {
                     let delivered_count = pulled.deliveries.len() as u64;
                     let available_count = left.saturating_sub(delivered_count).min(share);
-                    // A pull that only asks comes back for records, so no more of them are woken than there are.
-                    left = left.saturating_sub(delivered_count.max(pulled.has_more.into()));
+                    // A pull that only asks comes back for records, so no more of them are woken than there are. The
+                    // caller of an overdue one has stopped waiting.
+                    let comes_back = pulled.has_more && now_ms < pull.deadline_ms;
+                    left = left.saturating_sub(delivered_count.max(comes_back.into()));
                     self.answer(rank, Pulled { available_count, ..pulled }, context);
                 }
             }
@@ -294,8 +302,10 @@ impl Queue {
     ) -> Option<Pulled> {
         let overdue_ms = context.now_ms().checked_sub(pull.deadline_ms)?;
         let is_inconclusive = is_held_back || self.is_preparing(pull, context);
-        (!is_inconclusive || overdue_ms >= PREPARATION_MS_MAX)
-            .then(|| Pulled { is_inconclusive, ..self.nothing(context) })
+        if is_inconclusive && overdue_ms < PREPARATION_MS_MAX {
+            return None;
+        }
+        Some(Pulled { is_inconclusive, is_throttled: self.is_throttled(context), ..self.nothing(context) })
     }
 
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.

@@ -34,22 +34,25 @@ pub(super) struct WaitingPull {
     pub(super) last_return: Index,
 }
 
-/// A pull's place in the order of serving: the highest priority first, and then the oldest.
+/// A pull's place in the order of serving: the highest priority first, then those that take records, and then the oldest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     priority: Reverse<i32>,
+    /// Whether the pull has no consumer, and only asks whether there are records. If such pulls came first, each caller that returns
+    /// for a record would find it promised to the next, which would in turn come in vain.
+    only_asks: bool,
     arrival: u64,
 }
 
 impl Rank {
     /// A rank before all pulls of this priority.
     pub(super) fn before(priority: i32) -> Rank {
-        Rank { priority: Reverse(priority), arrival: 0 }
+        Rank { priority: Reverse(priority), only_asks: false, arrival: 0 }
     }
 
     /// A rank behind all pulls of this priority.
     pub(super) fn behind(priority: i32) -> Rank {
-        Rank { priority: Reverse(priority), arrival: u64::MAX }
+        Rank { priority: Reverse(priority), only_asks: true, arrival: u64::MAX }
     }
 
     pub(super) fn priority(self) -> i32 {
@@ -58,14 +61,15 @@ impl Rank {
 
     /// The later ranks of the same priority.
     pub(super) fn later(self) -> RangeInclusive<Rank> {
-        Rank { arrival: self.arrival + 1, ..self }..=Rank { arrival: u64::MAX, ..self }
+        Rank { arrival: self.arrival + 1, ..self }..=Rank::behind(self.priority())
     }
 }
 
 #[derive(Default)]
 pub(super) struct WaitingPulls {
     by_rank: BTreeMap<Rank, WaitingPull>,
-    by_consumer: BTreeSet<(Option<ConsumerId>, Rank)>,
+    /// By consumer and arrival.
+    by_consumer: BTreeMap<(Option<ConsumerId>, u64), Rank>,
     by_deadline: BTreeSet<(u64, Rank)>,
     of_holders: BTreeSet<Rank>,
     /// How many pulls have each priority. No count is 0.
@@ -93,8 +97,9 @@ impl WaitingPulls {
 
     pub(super) fn add(&mut self, pull: WaitingPull) {
         self.last_arrival += 1;
-        let rank = Rank { priority: Reverse(pull.priority), arrival: self.last_arrival };
-        self.by_consumer.insert((pull.consumer, rank));
+        let only_asks = pull.consumer.is_none() && pull.records_max == 0;
+        let rank = Rank { priority: Reverse(pull.priority), only_asks, arrival: self.last_arrival };
+        self.by_consumer.insert((pull.consumer, rank.arrival), rank);
         self.by_deadline.insert((pull.deadline_ms, rank));
         self.of_holders.extend(pull.is_of_holder.then_some(rank));
         *self.counts.entry(pull.priority).or_default() += 1;
@@ -104,7 +109,7 @@ impl WaitingPulls {
 
     pub(super) fn remove(&mut self, rank: Rank) -> WaitingPull {
         let pull = self.by_rank.remove(&rank).expect("a rank is that of a waiting pull");
-        self.by_consumer.remove(&(pull.consumer, rank));
+        self.by_consumer.remove(&(pull.consumer, rank.arrival));
         self.by_deadline.remove(&(pull.deadline_ms, rank));
         self.of_holders.remove(&rank);
         let count = self.counts.get_mut(&pull.priority).expect("each pull is counted");
@@ -118,7 +123,7 @@ impl WaitingPulls {
 
     /// The oldest pull of this consumer, or of none.
     pub(super) fn oldest_of(&self, consumer: Option<ConsumerId>) -> Option<Rank> {
-        let (owner, rank) = *self.by_consumer.range((consumer, Rank::before(i32::MAX))..).next()?;
+        let (&(owner, _), &rank) = self.by_consumer.range((consumer, 0)..).next()?;
         (owner == consumer).then_some(rank)
     }
 

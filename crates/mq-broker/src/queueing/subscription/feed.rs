@@ -258,8 +258,7 @@ impl Feed {
         let (feed, shared, runtime) = (Arc::clone(self), Arc::clone(shared), &shared.runtime);
         runtime.spawn(async move {
             let until = Instant::now() + PULL_TIME_MAX;
-            let ready =
-                shared.session.queues().until_ready(std::slice::from_ref(&feed.of), credit, until).await;
+            let ready = shared.session.queues().until_ready(&[&feed.of], credit, until).await;
             feed.has_ready.store(matches!(ready, Ok(Some(_))), Ordering::Release);
             shared.change(|state| {
                 state.consumer.failure = state.consumer.failure.take().or(ready.err());

@@ -2,7 +2,7 @@
 
 use super::{DELIVER_AT_HEADER, PLAIN, Queue};
 use mq_model::config::QueueConfig;
-use mq_model::queues::{Borrow, Cause, Loan, Operation, Pull, Role, Token, Verdict};
+use mq_model::queues::{Borrow, Cause, Loan, Operation, Prefetch, Pull, Role, Token, Verdict};
 use mq_types::batch::NewRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -259,4 +259,26 @@ fn combinations_that_cannot_work_are_refused() {
         check(&[fair, locks, rate, ("rate.max", "5/m"), ("rate.burst", "5"), ("filter", "a = 1")]),
         Ok(())
     );
+}
+
+#[test]
+fn a_caller_that_was_woken_gets_the_record_although_others_wait_to_be_woken() {
+    for configs in [&[][..], &[("rate.max", "1/1m")]] {
+        let mut queue = Queue::with(configs);
+        let watch = Pull {
+            wait_ms: 1_000,
+            prefetch: Some(Prefetch { records: 1, ..Prefetch::default() }),
+            ..Pull::default()
+        };
+        let watches = [(); 9].map(|()| queue.ask(Operation::Pull(watch.clone())));
+        queue.send(&[PLAIN]);
+        if !configs.is_empty() {
+            assert_eq!(queue.carry_loan(0).count, 1);
+        }
+        assert!(queue.pulled(watches[0]).unwrap().has_more);
+
+        let take =
+            queue.ask(Operation::Pull(Pull { records_max: 1, bytes_max: u64::MAX, ..Pull::default() }));
+        assert_eq!(queue.pulled(take).unwrap().deliveries.len(), 1);
+    }
 }
