@@ -53,8 +53,9 @@ impl Connected {
 }
 
 fn header<'a>(delivery: &'a v1::Delivery, key: &str) -> &'a str {
-    let header = delivery.record.as_ref().unwrap().headers.iter().find(|header| header.key == key).unwrap();
-    str::from_utf8(header.value.as_ref().unwrap()).unwrap()
+    let headers = &delivery.record.as_ref().expect("a delivery has its record").headers;
+    let value = headers.iter().find(|header| header.key == key).and_then(|header| header.value.as_ref());
+    str::from_utf8(value.expect("the broker sets the header")).expect("it is text")
 }
 
 #[tokio::test(flavor = "multi_thread")]
