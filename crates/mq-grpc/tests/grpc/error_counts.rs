@@ -242,7 +242,7 @@ async fn a_refused_item_of_a_call_that_succeeds_is_counted_once() {
 #[tokio::test]
 async fn a_message_above_the_4_mib_of_the_grpc_library_is_counted_once_and_has_a_reason() {
     let running = start_with(Limits::default()).await;
-    for method in ["AdminService/DescribeTopic", "ConsumerService/FetchStream"] {
+    for method in ["GroupService/DescribeGroup", "ConsumerService/FetchStream"] {
         let outcome = counted_once(&running, "INVALID_REQUEST", case(method, "x".repeat(4 << 20))).await;
         let refused = outcome.expect_err("it is too large");
         assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
