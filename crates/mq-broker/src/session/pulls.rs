@@ -6,6 +6,7 @@ use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use mq_model::config::QueueConfig;
 use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull};
 use mq_node::jittered;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use tokio::time::{Instant, sleep};
 
 /// How long a pull waits for the rate in one partition before it tries the others again. That partition may have run empty.
 const THROTTLED_WAIT_MAX: Duration = Duration::from_millis(250);
+/// At higher rates, the permits of this time are saved up, so a client need not come round faster.
+const ROUND_MS_MIN: u64 = 20;
 
 /// The result of one pass over the partitions.
 struct PassOutcome<'a> {
@@ -72,6 +75,45 @@ impl QueueCalls<'_> {
                 );
             }
         }
+    }
+
+    /// The longest that a client should wait at these partitions, if it asks the brokers one after the other; `None`: as it likes.
+    ///
+    /// A rate hands out few records at a time. If they are all in other partitions, such a client would get only those few for each
+    /// round of full waits.
+    pub async fn wait_beside_throttled(self, from: &[QueuePartition]) -> Option<Duration> {
+        let client = self.client.waiting_for_leaders(FAILURE_PAUSE);
+        let brokers_count = client.node().images.current().brokers.len() as u32;
+        let mut waits = Vec::new();
+        for own in from.chunk_by(|one, next| one.queue.id == next.queue.id) {
+            let queue = &own[0].queue;
+            if !queue.has_rate() || own.len() == queue.topic.partitions.len() {
+                continue;
+            }
+
+            let is_other = |other: &QueuePartition| own.iter().all(|of| of.partition != other.partition);
+            let others = Vec::from_iter(queue.partitions().filter(is_other));
+            if let Some(rate) = QueueConfig::of(queue.configs()).throttle.rate
+                && !client.queues().has_throttled(own).await
+                && client.queues().has_throttled(&others).await
+            {
+                let round_ms = ROUND_MS_MIN.max(rate.period_ms / u64::from(rate.count));
+                waits.push(Duration::from_millis(round_ms) / (brokers_count + 1));
+            }
+        }
+        waits.into_iter().min()
+    }
+
+    /// Whether any of these partitions has records that wait for its queue's rate. Asking puts none in line for a permit.
+    async fn has_throttled(self, partitions: &[QueuePartition]) -> bool {
+        let asking = partitions.iter().map(|of| self.pull_for(of, Credit::NONE.pull(0, 0)));
+        let mut replies = FuturesUnordered::from_iter(Vec::from_iter(asking));
+        while let Some(reply) = replies.next().await {
+            if reply.is_ok_and(|pulled| pulled.is_throttled) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Waits for a partition that has records, for some seconds at most.

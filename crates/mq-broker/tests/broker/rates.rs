@@ -3,6 +3,7 @@
 use crate::queues::queue;
 use crate::running::{LONG, client, create, produce, start};
 use mq_broker::{Broker, Credit, QueuePartition};
+use mq_testkit::{eventually, require};
 use std::time::Duration;
 
 /// A queue with these configs on a new topic, which has so many records in each partition.
@@ -62,4 +63,29 @@ async fn a_throttled_queue_holds_up_no_other_topic() {
 
     let (pulled, _) = tokio::join!(pull_one(&broker, &from, LONG), produce(&broker, "fast", 1, &["job"]));
     assert_eq!(pulled, Some(("fast".to_owned(), 1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_waits_briefly_only_where_it_would_miss_throttled_records() {
+    let broker = start().await;
+    let from = filled(&broker, "t", &[0, 5], &[("rate.max", "1/1h")]).await;
+    let session = client(&broker);
+    let wait = eventually(async || {
+        pull_one(&broker, &from, Duration::ZERO).await;
+        session
+            .queues()
+            .wait_beside_throttled(&from[..1])
+            .await
+            .ok_or_else(|| "nothing is throttled".to_owned())
+    })
+    .await;
+    assert_eq!(wait, Duration::from_mins(30));
+    assert_eq!(session.queues().wait_beside_throttled(&from[1..]).await, None);
+    assert_eq!(session.queues().wait_beside_throttled(&from).await, None);
+
+    queue(&broker, "t", &[("paused", "true")]).await;
+    eventually(async || {
+        require(session.queues().wait_beside_throttled(&from[..1]).await.is_none(), "it is throttled")
+    })
+    .await;
 }

@@ -134,6 +134,9 @@ impl Fetch<'_> {
         if from.len() < self.session.partitions.len() {
             deadline = deadline.min(Instant::now() + ERROR_PAUSE);
         }
+        if let Some(wait) = self.session.wait_max(from).await {
+            deadline = deadline.min(Instant::now() + wait);
+        }
         while !self.call.client.is_closing.load(Ordering::Relaxed) {
             let records = self.session.make_room(records_max) as u64;
             let credit = Credit { records, bytes: bytes_max.max(1) as u64 };

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// How often a session asks where the throttled records are. That takes a request to each partition of the topic.
+const WAIT_LIMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// The epoch of a request that begins a session.
 pub(super) const FIRST_EPOCH: i32 = 0;
 /// The epoch of a request that ends a session.
@@ -45,6 +47,8 @@ pub(crate) struct ShareSession {
     next_epoch: i32,
     held: BTreeMap<PartitionKey, Held>,
     followed: FollowedPartitions,
+    /// The last result of [`ShareSession::wait_max`], and until when it is used.
+    wait_limit: Option<(Option<Duration>, Instant)>,
     broker: BrokerSession,
 }
 
@@ -87,6 +91,19 @@ impl ShareSession {
         Ok(session)
     }
 
+    /// The longest that a fetch from these partitions may wait, because librdkafka asks one broker at a time.
+    pub(super) async fn wait_max(&mut self, from: &[QueuePartition]) -> Option<Duration> {
+        if let Some((wait, until)) = self.wait_limit
+            && Instant::now() < until
+        {
+            return wait;
+        }
+
+        let wait = self.broker.queues().wait_beside_throttled(from).await;
+        self.wait_limit = Some((wait, Instant::now() + WAIT_LIMIT_INTERVAL));
+        wait
+    }
+
     fn new(call: &Call, group: String, member: String) -> ShareSession {
         ShareSession {
             group,
@@ -96,6 +113,7 @@ impl ShareSession {
             next_epoch: FIRST_EPOCH,
             held: BTreeMap::new(),
             followed: FollowedPartitions::default(),
+            wait_limit: None,
             broker: call.broker.clone(),
         }
     }

@@ -65,7 +65,8 @@ impl Queue {
         let is_detached = consumer.is_some() && known.is_none_or(|known| known.detached_by.is_some());
         let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
         if !is_heard || is_detached || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
-            let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(context) };
+            let is_throttled = self.is_throttled(context);
+            let pulled = Pulled { is_unknown: !is_heard, is_throttled, ..self.nothing(context) };
             context.reply(id, Reply::Pulled(pulled));
             return Ok(None);
         }
