@@ -170,6 +170,9 @@ impl FileSystem {
     /// # Errors
     /// This machine cannot do that; the text says why.
     pub fn cut_power(&self) -> Result<(), String> {
+        // Without its mount, the directory belongs to the machine's own file system, which the ioctl would shut down.
+        run(Command::new("mountpoint").arg(&self.at))?;
+
         // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, whose numbers XFS shares. In Rust an ioctl would need `unsafe`.
         let script = "open(D, '<', shift) && ioctl(D, 0x8004587d, $flags = pack('L', 2)) or die $!";
         run(Command::new("perl").args(["-e", script]).arg(&self.at))
