@@ -175,6 +175,7 @@ fn reflect(scene: &mut Scene) {
         "Group",
         "Producer",
         "Queue",
+        "Schedule",
         "Search",
         "Stats",
         "Transaction",
