@@ -306,6 +306,8 @@ impl Queue {
         if is_inconclusive && overdue_ms < PREPARATION_MS_MAX {
             return None;
         }
+        // A reserved record is not waited for, since the consumer may have other partitions to ask.
+        let is_inconclusive = is_inconclusive || self.retries.has_passed_over;
         Some(Pulled { is_inconclusive, is_throttled: self.is_throttled(context), ..self.nothing(context) })
     }
 

@@ -110,3 +110,18 @@ fn a_dead_letter_says_how_its_last_attempt_has_ended() {
         assert!(death.reason.contains(expected), "{death:?}");
     }
 }
+
+#[test]
+fn a_pull_that_ends_while_its_record_is_reserved_does_not_call_the_queue_empty() {
+    let (mut queue, mut last, tokens) = held(&[], 0);
+    let mut other = queue.subscribe(2, prefetch(9), 0);
+    let presence = Some(other.presence(Role::Subscriber));
+    queue.ask(Operation::Pull(Pull { presence, wait_ms: 3_000, ..Pull::default() }));
+    queue.broker.settle();
+    queue.ack(Verdict::Release, &tokens);
+
+    let presence = Some(last.presence(Role::Subscriber));
+    let id = queue.ask(Operation::Pull(Pull { presence, records_max: 1, ..Pull::default() }));
+    let pulled = queue.pulled(id).unwrap();
+    assert_eq!((pulled.deliveries.len(), pulled.is_inconclusive), (0, true));
+}
