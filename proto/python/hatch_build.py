@@ -12,7 +12,7 @@ from typing import Any
 from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SERVICES = ["admin", "consumer", "group", "producer", "queue", "schedule"]
+SERVICES = ["admin", "consumer", "group", "job", "producer", "queue", "schedule"]
 
 
 class Descriptors(BuildHookInterface):  # type: ignore[misc,unused-ignore]

@@ -9,6 +9,8 @@ from ._deliveries import Sent
 from ._durable_queue import Queue
 from ._errors import Error
 from ._job import FencingToken, Job, Signal
+from ._job_handles import AsyncJobHandle, JobHandle
+from ._job_status import JobFailed, JobState, JobStatus
 from ._messages import Batch, Record, Stored
 from ._producer import AsyncProducer, Producer
 from ._record_errors import DeadLetter, HandlerError, Retry, Skip, Stop
@@ -18,6 +20,7 @@ from ._worker import AsyncWorker, Worker
 __all__ = [
     "AsyncClient",
     "AsyncConsumer",
+    "AsyncJobHandle",
     "AsyncProducer",
     "AsyncWorker",
     "Batch",
@@ -29,6 +32,10 @@ __all__ = [
     "FencingToken",
     "HandlerError",
     "Job",
+    "JobFailed",
+    "JobHandle",
+    "JobState",
+    "JobStatus",
     "Producer",
     "Queue",
     "Record",

@@ -7,10 +7,14 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from ._calls import TOKENS_MAX
 from ._errors import Error, of_item
-from ._job import ACCEPT, RETURN, Decision, Job
+from ._job import RETURN, Decision, Job
 from ._senders import Owner
 from ._session import RETRY_PAUSE
+
+#: The results in one request.
+_RESULTS_BYTES_MAX = 1 << 20
 
 
 class Renewal:
@@ -60,7 +64,7 @@ class Acks:
         decision = self.decided[token]
         # A rejected job does not run again, so `close` must still report the records that it has lost.
         error = None if decision.action == "REJECT" else owner.claim_error(decided_at)
-        self.add(token, Decision.after(error) if error is not None and decision == ACCEPT else decision)
+        self.add(token, Decision.after(error) if error is not None and decision.action == "ACCEPT" else decision)
 
     def renew(self, renewal: Renewal) -> None:
         self._unsent_renewals.append(renewal)
@@ -73,17 +77,41 @@ class Acks:
         self._unsent_renewals = []
 
         by_decision = defaultdict(list)
+        with_results = []
         for token in self._unsent:
-            by_decision[self.decided[token]].append(token)
+            decision = self.decided[token]
+            if decision.result is None:
+                by_decision[decision].append(token)
+            else:
+                with_results.append(token)
         self._unsent = []
         for decision, tokens in by_decision.items():
             yield from self._requests(decision, tokens, None)
+        yield from self._result_requests(with_results)
+
+    def _result_requests(self, tokens: list[bytes]) -> Iterator[dict[str, Any]]:
+        """Each result needs an ack of its own, but these share requests."""
+        acks: list[Any] = []
+        size_bytes = 0
+        for token in tokens:
+            decision = self.decided[token]
+            acks += decision.acks([token])
+            size_bytes += len(decision.result or b"")
+            if size_bytes >= _RESULTS_BYTES_MAX or len(acks) == TOKENS_MAX:
+                yield self._request(acks, None)
+                acks = []
+                size_bytes = 0
+        if acks:
+            yield self._request(acks, None)
 
     def _requests(self, decision: Decision, tokens: list[bytes], renewal: Renewal | None) -> Iterator[dict[str, Any]]:
         for ack in decision.acks(tokens):
-            self._last_id += 1
-            self._sent.append(_Sent(self._last_id, list(ack.lock_tokens), renewal))
-            yield {"correlation_id": self._last_id, "acks": [ack]}
+            yield self._request([ack], renewal)
+
+    def _request(self, acks: list[Any], renewal: Renewal | None) -> dict[str, Any]:
+        self._last_id += 1
+        self._sent.append(_Sent(self._last_id, [token for ack in acks for token in ack.lock_tokens], renewal))
+        return {"correlation_id": self._last_id, "acks": acks}
 
     def note_result(self, result: Any) -> list[Error]:
         """Takes an mq.v1.AckResult. Returns why decisions were refused for good."""

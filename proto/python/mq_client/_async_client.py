@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -11,8 +12,8 @@ from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from . import _calls, _schedules
-from ._arguments import topic_names
+from . import _calls, _job_calls, _schedules
+from ._arguments import deadline_after, topic_names
 from ._background import begin_closing_all
 from ._batches import BatchMember
 from ._brokers import Attempts, Brokers
@@ -20,6 +21,7 @@ from ._consumer import AsyncConsumer
 from ._deliveries import Sent, resolve_in_loop
 from ._errors import Error, of_status
 from ._hooks import HandlerHook, SendHook
+from ._job_handles import AsyncJobHandle, unconfirmed
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Sendable, Stored, queue_headers
@@ -52,6 +54,7 @@ class AsyncClient:
     ) -> None:
         settings = Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file)
         self._brokers = Brokers(grpc.aio, settings, timeout, send_hook, handler_hook)
+        self._job_calls = _job_calls.JobCalls(self._brokers)
 
     async def create_topic(
         self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
@@ -159,6 +162,61 @@ class AsyncClient:
     ) -> AsyncWorker:
         return AsyncWorker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
+    async def enqueue(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        id: str | None = None,
+        replace: bool = False,
+        group: str | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
+    ) -> AsyncJobHandle:
+        _job_calls.check_naming(id, replace, partition)
+        record = _job_calls.job_record(value, key, headers, delay, ttl, priority)
+        if id is not None:
+            return await self._enqueue_named(topic, record, id, replace, group, idempotency_key, math.inf)
+
+        stored = await self.produce(topic, record, partition=partition, idempotency_key=idempotency_key)
+        return AsyncJobHandle(self, topic, None, group, stored.partitions[0], stored.offsets[0], existed=False)
+
+    def job(
+        self,
+        topic: str,
+        id: str | None = None,
+        *,
+        group: str | None = None,
+        partition: int | None = None,
+        offset: int | None = None,
+    ) -> AsyncJobHandle:
+        return AsyncJobHandle(self, topic, id, group, partition, offset, existed=False)
+
+    async def call(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        timeout: float | None = None,
+        id: str | None = None,
+        group: str | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
+    ) -> bytes | None:
+        deadline = deadline_after(timeout)
+        _job_calls.check_id(id)
+        record = _job_calls.job_record(value, key, headers, delay, ttl, priority)
+        job = await self._enqueue_named(topic, record, id or _job_calls.random_name(), False, group, None, deadline)
+        return job._result(await job._wait_until(deadline))
+
     async def schedule(
         self,
         name: str,
@@ -195,6 +253,7 @@ class AsyncClient:
         channels = self._brokers.close()
         for background in begin_closing_all(self._brokers):
             await background.close_async()
+        self._job_calls.disconnect()
         for channel in channels:
             await channel.close()
 
@@ -203,6 +262,14 @@ class AsyncClient:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    async def _enqueue_named(
+        self, topic: str, record: Record, id: str, replace: bool, group: str | None, idempotency_key: str | None, deadline: float
+    ) -> AsyncJobHandle:
+        with self._job_calls.enqueue(topic, record, id, replace, idempotency_key) as future:
+            if (stored := await _job_calls.outcome_async(future, deadline)) is None:
+                raise unconfirmed(topic, id)
+        return AsyncJobHandle(self, topic, id, group, stored.partition, stored.offset, stored.existed)
 
     async def _write(self, call: _calls.Write) -> Stored:
         with call.hooked.until_outcome():

@@ -34,7 +34,7 @@ CLOSE_WAIT = 5.0
 #: How long threads may take to end after that, in seconds.
 _END_WAIT = 2.0
 #: The longest single wait, in seconds. A signal that the kernel gives to another thread does not wake the main one.
-_WAIT_MAX = 0.5
+WAIT_MAX = 0.5
 _THREAD_NAME = "mq-client"
 
 _running: set[Background] = set()
@@ -103,7 +103,7 @@ class Background:
         with self.lock:
             until = next(steps)
             self._waiters.add(waiter)
-        return min(max(until - time.monotonic(), 0.0), _WAIT_MAX)
+        return min(max(until - time.monotonic(), 0.0), WAIT_MAX)
 
     def _end[T](self, steps: Steps[T], waiter: Callable[[], None]) -> None:
         with self.lock, closing(steps):

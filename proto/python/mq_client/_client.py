@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Self
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from . import _calls, _schedules
-from ._arguments import topic_names
+from . import _calls, _job_calls, _schedules
+from ._arguments import deadline_after, topic_names
 from ._background import begin_closing_all, close_all
 from ._batches import BatchMember
 from ._brokers import Brokers
@@ -17,6 +18,7 @@ from ._consumer import Consumer
 from ._deliveries import Sent, resolve
 from ._errors import Error
 from ._hooks import HandlerHook, SendHook
+from ._job_handles import JobHandle, unconfirmed
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Sendable, Stored, queue_headers
@@ -59,6 +61,7 @@ class Client:
     ) -> None:
         settings = Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file)
         self._brokers = Brokers(grpc, settings, timeout, send_hook, handler_hook)
+        self._job_calls = _job_calls.JobCalls(self._brokers)
 
     def create_topic(self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0) -> None:
         """Creates a topic, unless it exists with these settings. With 0 partitions or replicas it gets the cluster's default."""
@@ -201,6 +204,71 @@ class Client:
         """
         return Worker(Jobs(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
+    def enqueue(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        id: str | None = None,
+        replace: bool = False,
+        group: str | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
+    ) -> JobHandle:
+        """Stores a job durably, and returns its handle. `group` names the queue to ask, if the topic has several.
+
+        While a job with this `id` is unfinished, nothing is stored, and the handle refers to that job and has `existed` set. With
+        `replace`, the new job takes its place instead, or follows it if it is running. Concurrent calls share requests.
+        """
+        _job_calls.check_naming(id, replace, partition)
+        record = _job_calls.job_record(value, key, headers, delay, ttl, priority)
+        if id is not None:
+            return self._enqueue_named(topic, record, id, replace, group, idempotency_key, math.inf)
+
+        stored = self.produce(topic, record, partition=partition, idempotency_key=idempotency_key)
+        return JobHandle(self, topic, None, group, stored.partitions[0], stored.offsets[0], existed=False)
+
+    def job(
+        self,
+        topic: str,
+        id: str | None = None,
+        *,
+        group: str | None = None,
+        partition: int | None = None,
+        offset: int | None = None,
+    ) -> JobHandle:
+        """The handle of the newest job with this ID, or of the job at a position. This makes no call."""
+        return JobHandle(self, topic, id, group, partition, offset, existed=False)
+
+    def call(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        timeout: float | None = None,
+        id: str | None = None,
+        group: str | None = None,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
+    ) -> bytes | None:
+        """Enqueues a job, by default with a random ID, and returns what its handler has returned.
+
+        Raises `JobFailed` for any ending but success, and TimeoutError after `timeout` seconds, which does not cancel the job.
+        """
+        deadline = deadline_after(timeout)
+        _job_calls.check_id(id)
+        record = _job_calls.job_record(value, key, headers, delay, ttl, priority)
+        job = self._enqueue_named(topic, record, id or _job_calls.random_name(), False, group, None, deadline)
+        return job._result(job._wait_until(deadline))
+
     def schedule(
         self,
         name: str,
@@ -245,11 +313,12 @@ class Client:
         return self._brokers.call(_schedules.delete(name))
 
     def close(self) -> None:
-        """Closes the client with its consumers, workers and producers, which ends the loops of all threads."""
+        """Closes the client with its consumers, workers and producers, which ends the loops and waits of all threads."""
         try:
             close_all(self._brokers)
         finally:
             self._brokers.disconnect()
+            self._job_calls.disconnect()
             begin_closing_all(self._brokers)  # another thread may have started one meanwhile
 
     def __enter__(self) -> Self:
@@ -257,6 +326,14 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _enqueue_named(
+        self, topic: str, record: Record, id: str, replace: bool, group: str | None, idempotency_key: str | None, deadline: float
+    ) -> JobHandle:
+        with self._job_calls.enqueue(topic, record, id, replace, idempotency_key) as future:
+            if (stored := _job_calls.outcome(future, deadline)) is None:
+                raise unconfirmed(topic, id)
+        return JobHandle(self, topic, id, group, stored.partition, stored.offset, stored.existed)
 
     def _write(self, call: _calls.Write) -> Stored:
         with call.hooked.until_outcome():

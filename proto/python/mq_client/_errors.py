@@ -53,6 +53,11 @@ class Error(Exception):
         return f"{self.message} ({self.reason}){doubt}"
 
 
+def closed_error() -> Error:
+    """For a call that was waiting in the background when its client was closed."""
+    return Error("CLOSED", "the client is closed")
+
+
 def describe(error: BaseException) -> str:
     """The type and the message, also of an exception whose `__str__` fails."""
     return "".join(traceback.format_exception_only(type(error), error)).strip()

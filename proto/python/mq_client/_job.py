@@ -14,11 +14,14 @@ from . import _calls
 from ._arguments import long_milliseconds, milliseconds
 from ._background import in_running_loop
 from ._errors import describe, reason_text
-from ._messages import Record, message
+from ._messages import Record, as_bytes, message
 from ._senders import Handling, Owner
 
 if TYPE_CHECKING:
     from ._jobs import Jobs
+
+#: One byte more than a broker keeps, which is enough for it to report that a result is too large.
+_RESULT_BYTES_MAX = 65_537
 
 
 class Decision(NamedTuple):
@@ -27,6 +30,8 @@ class Decision(NamedTuple):
     delay_ms: int | None = None
     reason: str = ""
     postpone_ms: int = 0
+    #: Only with ACCEPT, and for one token.
+    result: bytes | None = None
 
     @staticmethod
     def after(error: BaseException, delay_ms: int | None = None) -> Decision:
@@ -54,7 +59,7 @@ class Signal(Enum):
     LOST = "lost"
     #: The hold time has passed.
     TIMED_OUT = "timed-out"
-    #: An operator has cancelled the job.
+    #: A producer or an operator has cancelled the job.
     CANCELLED = "cancelled"
     #: The worker is closing, or the timeout of its `stop` has passed.
     STOPPING = "stopping"
@@ -76,6 +81,8 @@ class Job:
     _decision: Decision | None = None
     _is_decided_by_default = False
     _handling: Handling | None = None
+    #: What the handler has returned to `run`.
+    _returned: object = None
     #: Called under the worker's lock when the job is signalled.
     _listeners: tuple[Callable[[], object], ...] = ()
 
@@ -99,9 +106,21 @@ class Job:
     def fencing_token(self) -> FencingToken:
         return FencingToken(self._delivery.fence_epoch, self._delivery.fence_number)
 
-    def accept(self) -> None:
-        """The job is done."""
-        self._jobs.decide(self, ACCEPT)
+    @property
+    def id(self) -> str | None:
+        """The ID with which the job was enqueued, if it has one."""
+        for header in reversed(self.record.headers):
+            if header.key == "mq-job-id":
+                return header.value.decode(errors="replace")
+        return None
+
+    def progress(self, text: str) -> None:
+        """Shows up to 1,024 bytes of text in the job's status. Returns at once, and never fails: a report may be lost."""
+        self._jobs.progress.report(self, text)
+
+    def accept(self, result: bytes | str | None = None) -> None:
+        """The job is done. If it has an ID, its producer can get the `result`, of up to 64 KiB."""
+        self._jobs.decide(self, ACCEPT if result is None else self._success(result))
 
     def retry(self, delay: float | None = None, reason: str = "") -> None:
         """The attempt has failed. The job comes again after `delay` seconds, or as the queue is configured."""
@@ -143,6 +162,17 @@ class Job:
     def _owner(self) -> Owner | None:
         """None if the job's handler has sent nothing."""
         return None if self._handling is None else self._handling.owner
+
+    def _success(self, result: object) -> Decision:
+        """A result that cannot be encoded is dropped, because a failed attempt would repeat work that is done."""
+        if self.id is None:
+            return ACCEPT
+        try:
+            encoded = as_bytes("the result", result)
+        except (TypeError, ValueError) as error:
+            self._jobs.warn_of_dropped_result(self, type(result), error)
+            return ACCEPT
+        return ACCEPT if encoded is None else Decision("ACCEPT", result=encoded[:_RESULT_BYTES_MAX])
 
     @contextmanager
     def _listening(self, listener: Callable[[], object]) -> Iterator[None]:

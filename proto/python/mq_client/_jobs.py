@@ -17,6 +17,7 @@ from ._errors import Error, log, of_status
 from ._hold_times import HoldTimes
 from ._job import ABANDON, ACCEPT, RETURN, Decision, Job, Signal
 from ._messages import POOL, message, origin
+from ._progress import Progress
 from ._senders import Handling, Owner
 from ._session import Session
 from ._silence import Silence
@@ -89,6 +90,8 @@ class Jobs(Session[Job]):
         self._warns_of_stall = not self.is_automatic
         #: The first acknowledgement that has failed since the last `commit`.
         self._refusal: Error | None = None
+        self.progress = Progress(self._brokers, group, self.lock, self._spawn)
+        self._dropped_result_types: set[type] = set()
 
     @property
     def _times(self) -> HoldTimes:
@@ -245,11 +248,17 @@ class Jobs(Session[Job]):
         elif first != RETURN:  # the handler cannot know when the worker gives its job back
             self._check_repeat(job, first, decision)
 
+    def warn_of_dropped_result(self, job: Job, kind: type, error: Exception) -> None:
+        """Logs once for each type, since a handler that returns such a value usually does so for every job."""
+        if kind not in self._dropped_result_types:
+            self._dropped_result_types.add(kind)
+            log.warning("%s succeeds without its result: %s", job, error)
+
     def _check_repeat(self, job: Job, first: Decision, second: Decision) -> None:
         problem = f"{job} was already {_OUTCOMES[first.action]}"
         if job._is_decided_by_default:
             problem += " automatically; to settle jobs later or in other threads, pass auto_accept=False to work()"
-        if first == second:
+        if second in (first, first._replace(result=None)):
             if job._is_decided_by_default and not self._has_warned_of_late_accept:
                 self._has_warned_of_late_accept = True
                 log.warning("%s", problem)
@@ -266,7 +275,7 @@ class Jobs(Session[Job]):
         log.warning("%s is settled after its worker was closed, and may run again", job)
         owner = job._owner
         now = time.monotonic()
-        if decision == ACCEPT and owner is not None and (owner.awaited(now) or owner.claim_error(now) is not None):
+        if decision.action == "ACCEPT" and owner is not None and (owner.awaited(now) or owner.claim_error(now) is not None):
             return
 
         brokers = self.owner.for_background()

@@ -6,6 +6,7 @@ import io
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from importlib.resources import files
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Protocol
@@ -140,6 +141,10 @@ def with_origin(records: Sequence[Record], encoded_origin: bytes) -> Sequence[Re
     for record in records:
         merge(record, encoded_origin)
     return records
+
+
+def optional_time(parent: Any, name: str) -> datetime | None:
+    return getattr(parent, name).ToDatetime(UTC) if parent.HasField(name) else None
 
 
 def as_bytes(name: str, data: object) -> bytes | None:

@@ -10,7 +10,7 @@ from typing import Any
 from ._arguments import exact_milliseconds
 from ._calls import Call
 from ._deliveries import Sent
-from ._messages import Record, Sendable, message
+from ._messages import Record, Sendable, message, optional_time
 from ._producer import Headers, encode_record
 
 #: The largest page that the API allows.
@@ -89,7 +89,7 @@ def define(
     )
 
     def change(response: Any) -> ScheduleChange:
-        return ScheduleChange(response.created, response.changed, _optional_time(response, "next_time"))
+        return ScheduleChange(response.created, response.changed, optional_time(response, "next_time"))
 
     return Call("ScheduleService.SetSchedule", message("SetScheduleRequest")(schedule=schedule), change)
 
@@ -132,10 +132,6 @@ def _contents(source: Any) -> dict[str, Any]:
     }
 
 
-def _optional_time(parent: Any, field: str) -> datetime | None:
-    return getattr(parent, field).ToDatetime(UTC) if parent.HasField(field) else None
-
-
 def _info(listed: Any) -> ScheduleInfo:
     schedule = listed.schedule
     last_run = listed.last_run
@@ -152,7 +148,7 @@ def _info(listed: Any) -> ScheduleInfo:
         paused=listed.paused,
         user=listed.user or None,
         last_run=ScheduleRun(last_run.time.ToDatetime(UTC), last_run.offset) if listed.HasField("last_run") else None,
-        last_skip_time=_optional_time(listed, "last_skip_time"),
-        next_time=_optional_time(listed, "next_time"),
+        last_skip_time=optional_time(listed, "last_skip_time"),
+        next_time=optional_time(listed, "next_time"),
         problem=listed.problem or None,
     )

@@ -60,7 +60,8 @@ class Worker(_Worker, Reader[Job]):
         """Calls `handler` for each job, in `concurrency` threads, and closes the worker at the end.
 
         A job that the handler has not settled is retried if it raises, and unless `auto_accept` is False, is accepted if it
-        returns. A future that it returns, as from a thread pool, is waited for first.
+        returns. A future that it returns, as from a thread pool, is waited for first. Returned bytes or text are the result of
+        a job that has an ID.
         After `stop`, running handlers are waited for. After an exception here, such as KeyboardInterrupt, they are not.
         """
         if inspect.iscoroutinefunction(handler):
@@ -79,8 +80,10 @@ class Worker(_Worker, Reader[Job]):
                     refuse_unstarted(result)
                 except TypeError as misuse:
                     handlers.abort(job, misuse)
-                if handlers.accepts and isinstance(result, Future) and not isinstance(result, Delivery):
-                    result.result()  # the acknowledgement itself waits for a Delivery
+                if handlers.accepts and isinstance(result, Future):
+                    result = None if isinstance(result, Delivery) else result.result()  # the ack itself waits for a Delivery
+                if result is not None:
+                    job._returned = result
 
         def serve() -> None:
             while (job := started.get()) is not None:
@@ -127,7 +130,8 @@ class AsyncWorker(_Worker, AsyncReader[Job]):
                 with handlers.running(job), self._session.hooked(job):
                     result = handler(job)
                     if inspect.isawaitable(result):
-                        await result
+                        if (returned := await result) is not None:
+                            job._returned = returned
                     else:
                         handlers.abort(job, TypeError("the handler is not a coroutine function; use `async def`, or Client"))
             finally:
@@ -206,7 +210,7 @@ class _Handlers:
             self.abort(job, failure)
         else:
             if self.accepts:
-                self._jobs.decide_by_default(job, ACCEPT)
+                self._jobs.decide_by_default(job, ACCEPT if job._returned is None else job._success(job._returned))
         finally:
             self._end(job)
 
