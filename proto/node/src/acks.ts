@@ -7,6 +7,10 @@ import { required } from "./records.js";
 
 /** The broker's limit for one request. */
 const TOKENS_MAX = 10_000;
+/** One byte more than a broker keeps, which is enough for it to report that a result is too large. */
+const RESULT_BYTES_MAX = 65_537;
+/** The results in one request. */
+const RESULTS_BYTES_MAX = 1 << 20;
 
 /** An acknowledgement without its lock tokens. Those that have the same object share a message. */
 export type Decision = Omit<Ack, "lockTokens">;
@@ -14,6 +18,12 @@ export type Decision = Omit<Ack, "lockTokens">;
 export const ACCEPT = decisionFor(AckAction.ACK_ACTION_ACCEPT);
 export const RELEASE = decisionFor(AckAction.ACK_ACTION_RELEASE);
 export const RETURN = decisionFor(AckAction.ACK_ACTION_RETURN);
+
+export function successWith(result: Buffer): Decision {
+  const decision = decisionFor(AckAction.ACK_ACTION_ACCEPT);
+  decision.result = result.length > RESULT_BYTES_MAX ? Buffer.from(result.subarray(0, RESULT_BYTES_MAX)) : result;
+  return decision;
+}
 
 export function postponement(delayMs: number): Decision {
   return { ...decisionFor(AckAction.ACK_ACTION_POSTPONE), postponeMs: BigInt(delayMs) };
@@ -65,16 +75,9 @@ export class Acks {
 
     const requests = [];
     while (this.#unsent.length > 0) {
-      const entries = this.#unsent.splice(0, TOKENS_MAX);
-      const byDecision = new Map<Decision, Ack>();
-      for (const { token, decision } of entries) {
-        const ack = byDecision.get(decision);
-        if (ack === undefined) byDecision.set(decision, { ...decision, lockTokens: [token] });
-        else ack.lockTokens.push(token);
-      }
-
+      const entries = this.#unsent.splice(0, countForRequest(this.#unsent));
       this.#sent.push({ id: ++this.#lastId, entries });
-      requests.push({ ack: { correlationId: this.#lastId, acks: [...byDecision.values()] } });
+      requests.push({ ack: { correlationId: this.#lastId, acks: acksOf(entries) } });
     }
     return requests;
   }
@@ -97,7 +100,8 @@ export class Acks {
         const error = errors.size > 0 ? errors.get(entry.token.toString("hex")) : undefined;
         if (error?.transient) this.#refused.push(entry);
         else if (entry.renewal !== undefined) entry.renewal.answered(error);
-        else if (entry.decision === ACCEPT || (entry.decision !== RETURN && error?.reason !== "LOCK_LOST")) lost ??= error;
+        else if (entry.decision.action === ACCEPT.action || (entry.decision !== RETURN && error?.reason !== "LOCK_LOST"))
+          lost ??= error;
       }
     }
     return lost;
@@ -122,4 +126,33 @@ export class Acks {
   #all(): Entry[] {
     return this.#sent.flatMap(({ entries }) => entries).concat(this.#refused, this.#unsent);
   }
+}
+
+/** How many of the first entries fit into a request. */
+function countForRequest(entries: Entry[]): number {
+  let count = 0;
+  let resultsBytes = 0;
+  while (count < Math.min(entries.length, TOKENS_MAX) && resultsBytes < RESULTS_BYTES_MAX) {
+    resultsBytes += entries[count++].decision.result?.length ?? 0;
+  }
+  return count;
+}
+
+function acksOf(entries: Entry[]): Ack[] {
+  const acks: Ack[] = [];
+  const byDecision = new Map<Decision, Ack>();
+  for (const { token, decision } of entries) {
+    const { action, delayMs, reason, postponeMs, result } = decision;
+    const shared = result === undefined ? byDecision.get(decision) : undefined;
+    if (shared !== undefined) {
+      shared.lockTokens.push(token);
+      continue;
+    }
+
+    // Spreading the decision takes several times as long, and each result needs an ack of its own.
+    const ack = { lockTokens: [token], action, delayMs, reason, postponeMs, result };
+    acks.push(ack);
+    if (result === undefined) byDecision.set(decision, ack);
+  }
+  return acks;
 }

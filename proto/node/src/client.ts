@@ -3,9 +3,12 @@
 import { Brokers, type Method, Retry } from "./brokers.js";
 import { SendBuffer } from "./buffer.js";
 import { type Consumer, type ConsumerOptions, openConsumer } from "./consumer.js";
+import { Enqueuer } from "./enqueuer.js";
 import { closedError, MqError } from "./errors.js";
 import { AdminServiceService, CreateTopicRequest } from "./generated/mq/v1/admin_service.js";
+import type { EnqueuedJob } from "./generated/mq/v1/job_service.js";
 import { ConfigureQueueRequest, QueueServiceService } from "./generated/mq/v1/queue_service.js";
+import { type CallOptions, type EnqueueOptions, JobHandle, type JobOptions, jobId, uniqueName } from "./handle.js";
 import { callSendHook } from "./hooks.js";
 import { type AtomicOptions, type Stored, sendAtomic } from "./keyed.js";
 import { queued } from "./lane.js";
@@ -20,6 +23,7 @@ import {
   outgoing,
   type Position,
   type ReceivedRecord,
+  recordSizeBytes,
   required,
   type SendOptions,
   type Write,
@@ -37,6 +41,7 @@ import {
 import { type Settler, settleBoth } from "./send.js";
 import { Sender } from "./sender.js";
 import { Topic } from "./topic.js";
+import { Waits } from "./waits.js";
 import type { JobHandler, WorkOptions } from "./work.js";
 import { Worker } from "./worker.js";
 
@@ -56,6 +61,8 @@ export class Client {
   readonly #keyedCalls: KeyedCalls;
   readonly #ledger = new Ledger((problem) => this.#brokers.warn(problem));
   readonly #topics = new Map<string, Topic>();
+  readonly #enqueuers = new Map<string, Enqueuer>();
+  readonly #waits: Waits;
   #isClosing = false;
 
   /** Checks the options. Connections are opened when they are first needed. */
@@ -64,6 +71,7 @@ export class Client {
     this.#buffer = new SendBuffer(this.#brokers.settings.bufferBytes);
     this.#sender = new Sender(this.#brokers);
     this.#keyedCalls = new KeyedCalls(this.#sender);
+    this.#waits = new Waits(this.#brokers);
   }
 
   /**
@@ -76,7 +84,12 @@ export class Client {
    */
   send(topic: string, record: OutgoingRecord, options: SendOptions = {}): Promise<Position> {
     const send = this.#ledger.add<Position>();
-    let settler: Settler<Position> = send;
+    this.#send(topic, record, options, send);
+    return send.promise;
+  }
+
+  #send(topic: string, record: OutgoingRecord, options: SendOptions, send: Settler<Position>): void {
+    let settler = send;
     try {
       if (this.#isClosing) throw closedError();
       const converted = outgoing(record, options);
@@ -90,7 +103,6 @@ export class Client {
     } catch (error) {
       settler.reject(error);
     }
-    return send.promise;
   }
 
   /** Resolves when at least half of the send buffer is free. */
@@ -119,7 +131,18 @@ export class Client {
     options: SendOptions & { signal?: AbortSignal } = {},
   ): Promise<Stored> {
     const send = this.#ledger.add<Stored>();
-    let settler: Settler<Stored> = send;
+    this.#sendOnce(idempotencyKey, topic, record, options, send);
+    return send.promise;
+  }
+
+  #sendOnce(
+    idempotencyKey: string,
+    topic: string,
+    record: OutgoingRecord,
+    options: SendOptions & { signal?: AbortSignal },
+    send: Settler<Stored>,
+  ): void {
+    let settler = send;
     try {
       const converted = outgoing(record, options);
       const name = text("the topic", topic);
@@ -136,12 +159,48 @@ export class Client {
     } catch (error) {
       settler.reject(error);
     }
-    return send.promise;
   }
 
   /** Stores records in several topics and commits a group's offsets, all or nothing. */
   sendAtomic(writes: readonly Write[], options: AtomicOptions = {}): Promise<Stored> {
     return this.#ledger.track(() => sendAtomic(this.#brokers, this.#keyedCalls, writes, options));
+  }
+
+  /**
+   * Stores a job durably, and resolves to its handle. It counts as a send for `flush`, `waitForRoom` and handlers.
+   *
+   * While a job with the same `id` is unfinished, nothing is stored, and the handle refers to that job and has `existed` set.
+   * Concurrent calls share requests, and those with the same ID keep their order.
+   */
+  enqueue(topic: string, record: OutgoingRecord, options: EnqueueOptions = {}): Promise<JobHandle> {
+    const send = this.#ledger.add<JobHandle>();
+    try {
+      const { id, idempotencyKey } = options;
+      const group = groupOf(options);
+      const resolve = (stored: Position | EnqueuedJob): void => send.resolve(new JobHandle(this.#waits, topic, id, group, stored));
+      const { reject } = send;
+
+      if (id !== undefined) this.#enqueueNamed(topic, record, id, options, { resolve, reject });
+      else if (options.replace) throw new TypeError("replace needs the id of the job to replace");
+      else if (idempotencyKey === undefined) this.#send(topic, record, options, { resolve, reject });
+      else this.#sendOnce(idempotencyKey, topic, record, options, { resolve: ({ positions }) => resolve(positions[0]), reject });
+    } catch (error) {
+      send.reject(error);
+    }
+    return send.promise;
+  }
+
+  /** The handle of the newest job with an ID, or of the job at a position. This makes no call. */
+  job(topic: string, job: string | { partition: number; offset: bigint }, options: JobOptions = {}): JobHandle {
+    const name = text("the topic", topic);
+    if (typeof job === "string") return new JobHandle(this.#waits, name, jobId(job), groupOf(options), {});
+
+    // A number that cannot be encoded would fail the message that the waits of all jobs share.
+    if (typeof job?.offset !== "bigint" || job.offset < 0n || job.offset >= 2n ** 63n) {
+      throw new TypeError("expected the job's id as a string, or its position with the offset as a bigint");
+    }
+    const position = { partition: wholeNumber("partition", job.partition), offset: job.offset };
+    return new JobHandle(this.#waits, name, undefined, groupOf(options), position);
   }
 
   /** Joins a group. When this resolves, the group's position is fixed, so "latest" misses no record that is sent afterwards. */
@@ -232,16 +291,43 @@ export class Client {
     return deleteSchedule(this.#brokers, name);
   }
 
+  /**
+   * Enqueues a job, by default with a random ID, and resolves to what its handler has returned. Rejects with `JobFailed` for any
+   * ending but success. Neither the timeout nor the signal cancels the job.
+   */
+  call(topic: string, record: OutgoingRecord, options?: CallOptions): Promise<Buffer | null>;
   /** Makes any unary call of the stubs in `mq-client/v1/*`, such as `AdminServiceService.listTopics`. It is not retried. */
-  async call<Request, Response>(method: Method<Request, Response>, request: Request, signal?: AbortSignal): Promise<Response> {
+  call<Request, Response>(method: Method<Request, Response>, request: Request, signal?: AbortSignal): Promise<Response>;
+  call(target: string | Method<unknown, unknown>, input: unknown, options?: CallOptions | AbortSignal): Promise<unknown> {
+    if (typeof target !== "string") return this.#callMethod(target, input, options as AbortSignal | undefined);
+    return this.#callJob(target, input as OutgoingRecord, (options ?? {}) as CallOptions);
+  }
+
+  #callJob(topic: string, record: OutgoingRecord, options: CallOptions): Promise<Buffer | null> {
+    const waits = this.#waits;
+    const job = { topic, id: options.id ?? uniqueName(), partition: 0, offset: undefined, group: "" };
+    return waits.result(job, options, (wait) => {
+      job.group = groupOf(options) ?? "";
+      this.#enqueueNamed(topic, record, job.id, options, {
+        resolve: ({ offset }) => waits.stored(wait, offset),
+        reject: (error) => waits.fail(wait, error),
+      });
+    });
+  }
+
+  async #callMethod<Request, Response>(
+    method: Method<Request, Response>,
+    request: Request,
+    signal?: AbortSignal,
+  ): Promise<Response> {
     const result = await new Retry(this.#brokers).attempt(method, request, signal);
     if (result instanceof MqError) throw result;
     return result;
   }
 
   /**
-   * Waits for unconfirmed records for up to `timeoutMs`, and closes the connections. Rejects as `flush` does. Stop consumers
-   * and workers first, or their last records are delivered again.
+   * Waits for unconfirmed records for up to `timeoutMs`, and closes the connections. Rejects as `flush` does. Waits for jobs
+   * reject with `CLOSED`. Stop consumers and workers first, or their last records are delivered again.
    */
   async close(): Promise<void> {
     this.#isClosing = true;
@@ -252,6 +338,38 @@ export class Client {
       clearTimeout(giveUp);
       this.#brokers.close();
     }
+  }
+
+  #enqueueNamed(topic: string, record: OutgoingRecord, id: string, options: EnqueueOptions, send: Settler<EnqueuedJob>): void {
+    let settler = send;
+    try {
+      if (this.#isClosing) throw closedError();
+      if (options.partition !== undefined) throw new TypeError("a job's id chooses its partition; pass either id or partition");
+      const converted = outgoing(record, options);
+      const name = text("the topic", topic);
+      const idempotencyKey = text("the idempotency key", options.idempotencyKey ?? uniqueName());
+      const job = { id: jobId(id), record: converted.message, replace: Boolean(options.replace), idempotencyKey };
+      const hooked = this.#callSendHook(topic, record, options, converted);
+      if (hooked !== undefined) {
+        const resolve = ({ partition, offset }: EnqueuedJob): void => hooked.resolve({ topic, partition, offset });
+        settler = settleBoth({ resolve, reject: hooked.reject }, send);
+      }
+
+      const sizeBytes = recordSizeBytes(job.record) + id.length + idempotencyKey.length;
+      const admitted = this.#buffer.admit(settler, sizeBytes);
+      this.#enqueuer(name).add(job, sizeBytes, admitted);
+    } catch (error) {
+      settler.reject(error);
+    }
+  }
+
+  #enqueuer(topic: string): Enqueuer {
+    let enqueuer = this.#enqueuers.get(topic);
+    if (enqueuer === undefined) {
+      enqueuer = new Enqueuer(this.#brokers, topic, () => this.#enqueuers.delete(topic));
+      this.#enqueuers.set(topic, enqueuer);
+    }
+    return enqueuer;
   }
 
   #callSendHook(topic: string, record: OutgoingRecord, options: SendOptions, converted: Outgoing): Settler<Position> | undefined {
@@ -267,4 +385,8 @@ export class Client {
     }
     return topic;
   }
+}
+
+function groupOf({ group }: JobOptions): string | undefined {
+  return group === undefined ? undefined : text("the group", group);
 }

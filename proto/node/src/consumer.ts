@@ -151,7 +151,7 @@ async function handleSlice(member: Member, slice: Slice, handler: RecordHandler,
     slice.begin(owner);
     try {
       const completion = callHandler(owner, handler, record);
-      if (completion !== undefined) await completion;
+      if (completion instanceof Promise) await completion;
     } catch (error) {
       await slice.abandon();
       if (!(await recoverer.recover(record, error))) return;

@@ -18,14 +18,14 @@ export function detached<T>(task: () => T): T {
 }
 
 /**
- * Calls a handler in a copy of the present context, so that its changes do not reach the next handler. Returns a promise only
- * if the handler does, because promises are expensive while an AsyncLocalStorage is in use.
+ * Calls a handler in a copy of the present context, so that its changes do not reach the next handler. Returns the handler's
+ * value, and a promise only if the handler does, because promises are expensive while an AsyncLocalStorage is in use.
  */
-export function callHandler<Input>(owner: object, handler: (input: Input) => unknown, input: Input): Promise<unknown> | undefined {
+export function callHandler<Input>(owner: object, handler: (input: Input) => unknown, input: Input): unknown {
   return new AsyncResource("MqHandler").runInAsyncScope(() => {
     senders.enterWith(owner);
     const result = handler(input);
-    return isThenable(result) ? Promise.resolve(result) : undefined;
+    return isThenable(result) ? Promise.resolve(result) : result;
   });
 }
 

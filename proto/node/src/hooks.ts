@@ -10,8 +10,8 @@ export interface Hooks {
 }
 
 /**
- * Is called in the sender's context for each record of `send`, `sendOnce`, `sendAtomic` and `process`. It must not be
- * asynchronous, because records would lose their order. If it throws, the send fails.
+ * Is called in the sender's context for each record of `send`, `sendOnce`, `sendAtomic`, `enqueue`, `call` and `process`. It
+ * must not be asynchronous, because records would lose their order. If it throws, the send fails.
  *
  * `setHeader` changes the record that is stored, and not the caller's. The hook may return a function that gets the outcome.
  */
@@ -28,8 +28,8 @@ export interface SendOutcome {
 }
 
 /**
- * Is called instead of the handler of `work` or `Consumer.run`, and calls that with `next`. What the hook returns or throws is
- * the handler's outcome, so it must await `next` and rethrow its error.
+ * Is called instead of the handler of `work` or `Consumer.run`, and calls that with `next`. The handler counts as having failed
+ * only if the hook throws, so the hook must await `next` and rethrow its error. A job's result is what its handler has returned.
  */
 export type HandlerHook = (record: ReceivedRecord, next: () => Promise<void>, group: string) => Promise<unknown>;
 
@@ -63,8 +63,12 @@ export function withHandlerHook<Input extends ReceivedRecord>(
   if (typeof handler !== "function") throw new TypeError("the handler is not a function");
   if (hook === undefined) return handler;
 
-  const next = async (input: Input): Promise<void> => {
-    await handler(input);
+  return async (input) => {
+    let result: unknown;
+    const next = async (): Promise<void> => {
+      result = await handler(input);
+    };
+    await hook(input, next, group);
+    return result;
   };
-  return (input) => hook(input, () => next(input), group);
 }

@@ -1,12 +1,13 @@
 /** Runs a worker's handlers. A job moves from waiting to running, and leaves with its acknowledgement. */
 
 import { inspect } from "node:util";
-import { ACCEPT, type Acks, type Decision, postponement, RELEASE, RETURN, rejection } from "./acks.js";
+import { type Acks, type Decision, postponement, RELEASE, RETURN, rejection, successWith } from "./acks.js";
 import { callHandler } from "./context.js";
-import { reasonText } from "./errors.js";
+import { errorText, reasonText } from "./errors.js";
 import { type LockedRecords, LossCause, type WorkLost } from "./generated/mq/v1/queue_service.js";
-import { type Grant, Lock, type Renewal } from "./lock.js";
-import { positionText, required } from "./records.js";
+import { type Grant, isIdHeader, Lock, type Renewal } from "./lock.js";
+import { bytes, type Data, positionText, required } from "./records.js";
+import type { Reports } from "./reports.js";
 import type { Failure } from "./send.js";
 import { type AbortKind, type JobHandler, Postpone, Reject, RetryAfter } from "./work.js";
 
@@ -23,6 +24,7 @@ const LOSS_KINDS: Partial<Record<LossCause, AbortKind>> = {
 /** What the jobs need of their worker. */
 export interface Session {
   readonly acks: Acks;
+  readonly reports: Reports;
   readonly concurrency: number;
   readonly isStopping: boolean;
   /** Sends the acknowledgements and calls `beginTurn`, in the next turn of the event loop. */
@@ -36,6 +38,7 @@ export class Jobs {
   readonly #running = new Set<Lock>();
   #handlersCount = 0;
   #turnEndsAt = 0;
+  #hasDroppedResult = false;
 
   constructor(
     readonly session: Session,
@@ -62,6 +65,7 @@ export class Jobs {
       deadline: now + lockMs,
       beginBy: now + lockMs / 2,
       renew: this.#renew,
+      report: this.#report,
     };
     for (const delivery of deliveries) this.#waiting.push(new Lock(grant, delivery));
   }
@@ -117,6 +121,8 @@ export class Jobs {
     this.session.planTurn();
   };
 
+  readonly #report = (lock: Lock, progress: string): void => this.session.reports.add(lock, progress);
+
   #timeOut(lock: Lock): void {
     if (lock.isRunning && !lock.isLoggedAsOverdue) {
       lock.isLoggedAsOverdue = true;
@@ -155,7 +161,9 @@ export class Jobs {
     let completion: Promise<unknown> | undefined;
     let thrown: Failure;
     try {
-      completion = callHandler(lock, this.handler, lock.job);
+      const returned = callHandler(lock, this.handler, lock.job);
+      if (returned instanceof Promise) completion = returned;
+      else this.#noteResult(lock, returned);
     } catch (error) {
       thrown = { error };
     }
@@ -172,9 +180,25 @@ export class Jobs {
       this.#startHandlers();
     };
     completion.then(
-      () => resume(undefined),
+      (result) => {
+        this.#noteResult(lock, result);
+        resume(undefined);
+      },
       (error) => resume({ error }),
     );
+  }
+
+  /** A result that cannot be encoded is dropped, because a failed attempt would repeat work that is done. */
+  #noteResult(lock: Lock, result: unknown): void {
+    if (result === undefined || !lock.job.headers.some(isIdHeader)) return;
+    try {
+      const encoded = bytes("the result", result as Data);
+      if (encoded !== undefined) lock.success = successWith(encoded);
+    } catch (error) {
+      // A handler that returns such a value usually does so for every job.
+      if (!this.#hasDroppedResult) this.session.warn(`${positionText(lock.job)} succeeds without its result: ${errorText(error)}`);
+      this.#hasDroppedResult = true;
+    }
   }
 
   /** The next job need not wait for this one's sends. */
@@ -188,7 +212,7 @@ export class Jobs {
   #finish(lock: Lock, failure: Failure): void {
     // The deadline of a stop may have returned the job.
     if (lock.hasEnded) return;
-    this.#acknowledge(lock, failure === undefined ? ACCEPT : this.#decide(lock, failure.error));
+    this.#acknowledge(lock, failure === undefined ? lock.success : this.#decide(lock, failure.error));
   }
 
   #decide({ job, abortKind }: Lock, error: unknown): Decision {

@@ -38,7 +38,9 @@ export function sendAtomic(brokers: Brokers, calls: KeyedCalls, writes: readonly
 
 /** Stores the writes together with the offsets of a group's member. */
 export function sendWithCommit(brokers: Brokers, writes: readonly Write[], commit: GroupOffsets): Promise<Stored> {
-  return insideSendHook(brokers, writes, (topics, records) => sendAlone(brokers, { ...atomicRequest(topics, records, {}), commit }, topics));
+  return insideSendHook(brokers, writes, (topics, records) =>
+    sendAlone(brokers, { ...atomicRequest(topics, records, {}), commit }, topics),
+  );
 }
 
 async function insideSendHook(

@@ -1,5 +1,6 @@
 /** A job that a worker holds, from its delivery until its acknowledgement is queued. */
 
+import { ACCEPT } from "./acks.js";
 import { MqError } from "./errors.js";
 import type { Delivery } from "./generated/mq/v1/queue_service.js";
 import type { TopicPartition } from "./generated/mq/v1/record.js";
@@ -25,6 +26,7 @@ export interface Grant {
   /** A job is returned unless it has begun by then, because its lock might otherwise expire and cost an attempt. */
   beginBy: number;
   renew(renewal: Renewal): void;
+  report(lock: Lock, progress: string): void;
 }
 
 /** The lock also owns the sends of its handler. */
@@ -36,6 +38,8 @@ export class Lock extends Owner {
   abortKind: AbortKind | undefined;
   isLoggedAsOverdue = false;
   hasEnded = false;
+  /** The decision if the job succeeds. */
+  success = ACCEPT;
   /** Created on first use, because a controller takes longer than a whole job without one. */
   #controller: AbortController | undefined;
   /** Rejects each extension that the broker has not answered. */
@@ -114,6 +118,10 @@ export class Lock extends Owner {
   }
 }
 
+export function isIdHeader({ key }: Header): boolean {
+  return key === "mq-job-id";
+}
+
 class LockedJob implements Job {
   topic: string;
   partition: number;
@@ -146,6 +154,10 @@ class LockedJob implements Job {
     this.#lock = lock;
   }
 
+  get id(): string | undefined {
+    return this.headers.findLast(isIdHeader)?.value?.toString();
+  }
+
   get fencingToken(): bigint {
     return (this.fenceEpoch << 64n) + this.fenceNumber;
   }
@@ -156,5 +168,9 @@ class LockedJob implements Job {
 
   extend(holdMs: number): Promise<void> {
     return this.#lock.extend(holdMs);
+  }
+
+  progress(text: string): void {
+    this.#lock.grant.report(this.#lock, text);
   }
 }

@@ -114,7 +114,7 @@ export function headerList(headers: OutgoingRecord["headers"]): readonly Header<
   return Object.entries(headers).map(([key, value]) => ({ key, value }));
 }
 
-function bytes(name: string, data: Data | undefined): Buffer | undefined {
+export function bytes(name: string, data: Data | undefined): Buffer | undefined {
   if (data === null || data === undefined) return undefined;
   if (typeof data === "string" || data instanceof Uint8Array) return Buffer.from(data);
   // Buffer.from would keep only one byte of each element.

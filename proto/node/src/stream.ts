@@ -13,6 +13,8 @@ export const CLOSE_TIMEOUT_MS = 10_000;
 const CONNECT_TIMEOUT_MS = 5_000;
 
 export interface Listener<Response> {
+  /** `send` may be used from now on. */
+  began?(): void;
   received(response: Response): void;
   /** A regular end is a transient error too. */
   disconnected(error: MqError): void;
@@ -64,6 +66,7 @@ export class Stream<Request, Response> {
     // A call that fails emits "error" before "status".
     call.on("status", () => this.#end(new MqError("UNAVAILABLE", `${address}: the stream has ended`, { transient: true })));
     call.write(first);
+    this.#listener.began?.();
 
     // The kernel accepts connections for a broker that hangs, and pings begin only after the handshake.
     const connection = channel.getChannel();
@@ -77,7 +80,7 @@ export class Stream<Request, Response> {
     return this.#call !== undefined;
   }
 
-  /** May be used once a response has arrived. A failure also ends the stream. */
+  /** May be used once the stream has begun. A failure also ends the stream. */
   send(request: Request): void {
     this.#call?.write(request);
   }

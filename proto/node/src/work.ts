@@ -26,6 +26,8 @@ export interface WorkOptions {
 
 /** A record that is locked for one worker. */
 export interface Job extends ReceivedRecord {
+  /** The ID with which the job was enqueued, if it has one. */
+  readonly id: string | undefined;
   /** 1, plus the number of attempts that have failed. */
   attempt: number;
   /** When the hold time ends, and another worker may get the job. */
@@ -39,11 +41,14 @@ export interface Job extends ReceivedRecord {
   readonly signal: AbortSignal;
   /** Lets the hold time end this long from now. Resolves when the broker has confirmed that, or rejects with `LOCK_LOST`. */
   extend(holdMs: number): Promise<void>;
+  /** Shows up to 1,024 bytes of text in the job's status. Returns at once, and never fails: a report may be lost. */
+  progress(text: string): void;
 }
 
 /**
  * The job is accepted when the handler returns. If it throws anything but `RetryAfter`, `Postpone` or `Reject`, the queue
- * retries it, and a dead letter keeps the last error's message.
+ * retries it, and a dead letter keeps the last error's message. A returned string or bytes, of up to 64 KiB, are the result of a
+ * job that has an ID.
  */
 export type JobHandler = (job: Job) => unknown;
 

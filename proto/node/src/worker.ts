@@ -10,6 +10,7 @@ import { QueueServiceService, WorkRequest, type WorkResponse, WorkStart } from "
 import { withHandlerHook } from "./hooks.js";
 import { Jobs, type Session } from "./jobs.js";
 import { text, topicNames, wholeNumber } from "./options.js";
+import { Reports } from "./reports.js";
 import { onAbort } from "./signals.js";
 import { CLOSE_TIMEOUT_MS, type Listener, Stream, TICK_MS } from "./stream.js";
 import type { JobHandler, WorkOptions } from "./work.js";
@@ -25,6 +26,7 @@ const SILENT_CHECKS_MAX = 3;
 
 export class Worker implements Listener<WorkResponse>, Session {
   readonly acks = new Acks();
+  readonly reports: Reports;
   readonly concurrency: number;
   readonly #jobs: Jobs;
   /** Handlers run in the context of the call of `work`, and not in that of whatever has woken the worker. */
@@ -58,6 +60,7 @@ export class Worker implements Listener<WorkResponse>, Session {
     handler: JobHandler,
   ) {
     this.#jobs = new Jobs(this, withHandlerHook(brokers.settings.hooks.handle, options.group, handler));
+    this.reports = new Reports(brokers, options.group);
     this.concurrency = wholeNumber("concurrency", options.concurrency ?? 1, 1);
     const { stopTimeoutMs } = options;
     this.#stopTimeoutMs = stopTimeoutMs === undefined ? Number.POSITIVE_INFINITY : wholeNumber("stopTimeoutMs", stopTimeoutMs);
