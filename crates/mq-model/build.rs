@@ -77,7 +77,7 @@ const BOXED: [&str; 27] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 23] = [
+const ORDERED: [&str; 28] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
@@ -92,12 +92,17 @@ const ORDERED: [&str; 23] = [
     "queues.Deferral",
     "queues.Discard",
     "queues.Discards",
+    "queues.Ending",
     "queues.Failures",
+    "queues.JobName",
     "queues.KeptLock",
     "queues.KeptLocks",
     "queues.KeyRest",
     "queues.KeyRests",
+    "queues.NewJob",
+    "queues.NewJobs",
     "queues.QueueCommand.change",
+    "queues.RunningJob",
     "queues.Session",
     "queues.Token",
     "queues.TtlChange",

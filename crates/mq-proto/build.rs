@@ -8,7 +8,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/backup_service.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 15] = [
     "mq/v1/error.proto",
     "mq/v1/exchange_service.proto",
     "mq/v1/group_service.proto",
+    "mq/v1/job_service.proto",
     "mq/v1/producer_service.proto",
     "mq/v1/queue_service.proto",
     "mq/v1/record.proto",

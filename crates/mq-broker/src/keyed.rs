@@ -11,7 +11,7 @@ pub use mq_model::keys::placing::Placed as KeyedAnswer;
 use bytes::Bytes;
 use mq_model::groups::Commit;
 use mq_types::Compression;
-use mq_types::batch::{NewRecord, RecordHeader};
+use mq_types::batch::{BatchBuilder, NewRecord, RecordHeader};
 use std::time::Duration;
 
 /// Records that are stored once, however often they are sent.
@@ -69,6 +69,13 @@ impl SentRecord {
             key: self.key.as_deref(),
             value: self.value.as_deref(),
             headers: &Vec::from_iter(headers),
+        })
+    }
+
+    /// Adds the record unless the batch is full. A first record that is too large is left for the leader to refuse.
+    pub(crate) fn push_within(&self, batch: &mut BatchBuilder, now_ms: i64, max_bytes: usize) -> bool {
+        self.with_fields(now_ms, |fields| {
+            (batch.is_empty() || batch.size_bytes_with(fields) <= max_bytes) && batch.push(fields).is_ok()
         })
     }
 

@@ -84,7 +84,7 @@ pub use session::{
     ProducerGroups, PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition,
     RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples, ScheduleCalls, ScheduleSet,
     ScheduleState, SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls,
-    VisibleSchedule, Watcher,
+    VisibleSchedule, Watcher, EnqueuedJob, JobAddress, JobAnswers, JobCalls, JobPlace, JobWatch, SentJob,
 };
 pub use weak_list::WeakList;
 

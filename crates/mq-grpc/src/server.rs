@@ -9,6 +9,7 @@ use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
 use crate::services::exchange::Exchange;
 use crate::services::group::Group;
+use crate::services::job::Jobs;
 use crate::services::producer::Producer;
 use crate::services::queue::Queue;
 use crate::services::schedule::Schedules;
@@ -33,6 +34,7 @@ use mq_proto::v1::cluster_service_server::ClusterServiceServer;
 use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
 use mq_proto::v1::exchange_service_server::ExchangeServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
+use mq_proto::v1::job_service_server::JobServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
 use mq_proto::v1::schedule_service_server::ScheduleServiceServer;
@@ -117,6 +119,7 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .add_service(ClusterServiceServer::new(Cluster).accept_compressed(Gzip))
         .add_service(GroupServiceServer::new(Group).accept_compressed(Gzip))
         .add_service(QueueServiceServer::new(Queue).accept_compressed(Gzip))
+        .add_service(JobServiceServer::new(Jobs).accept_compressed(Gzip).max_decoding_message_size(decode_bytes_max))
         .add_service(BackupServiceServer::new(Backups).accept_compressed(Gzip))
         .add_service(SearchServiceServer::new(Searches).accept_compressed(Gzip))
         .add_service(StatsServiceServer::new(Stats).accept_compressed(Gzip))
@@ -179,7 +182,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 14] = [
+const HEALTH_NAMES: [&str; 15] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -193,6 +196,7 @@ const HEALTH_NAMES: [&str; 14] = [
     SearchServiceServer::<Searches>::NAME,
     StatsServiceServer::<Stats>::NAME,
     ScheduleServiceServer::<Schedules>::NAME,
+    JobServiceServer::<Jobs>::NAME,
     TransactionServiceServer::<Transactions>::NAME,
 ];
 

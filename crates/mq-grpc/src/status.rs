@@ -258,6 +258,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::InstanceInUse
         | ErrorReason::RebalanceInProgress
         | ErrorReason::QueueInUse
+        | ErrorReason::JobNotPending
         | ErrorReason::LockLost => Code::FailedPrecondition,
         ErrorReason::PartlyAppended => Code::Aborted,
         ErrorReason::OffsetOutOfRange => Code::OutOfRange,

@@ -71,6 +71,7 @@ impl From<Error> for Refusal {
             QueueFull => ErrorCode::POLICY_VIOLATION,
             UnknownQueue => ErrorCode::GROUP_ID_NOT_FOUND,
             QueueInUse => ErrorCode::NON_EMPTY_GROUP,
+            JobNotPending => ErrorCode::INVALID_RECORD_STATE,
             Internal | ResponsesNotRead | UnexpectedNextOffset | PartlyAppended | LockLost => {
                 ErrorCode::UNKNOWN_SERVER_ERROR
             }

@@ -2,6 +2,7 @@
 
 mod dead_path;
 mod discards;
+mod jobs;
 mod reply;
 mod request;
 mod status;
@@ -15,9 +16,10 @@ pub use crate::store::queues::{
     KeyRests, Loan, LoanId, LossCause, LostLock, Member, OffsetRange, Offsets, Peek, Peeked, Prefetch,
     PrefetchChange, Presence, ProvisionalRollback, Pull, Pulled, QueueCommand, QueueCommands, Recall,
     Request, Resolve, Role, Selection, Session, Status, Summary, Token, Tokens, Totals, TtlChange, TtlPeriod,
-    Verdict,
+    Verdict, Ending, FoundJob, FoundJobs, JobChange, JobName, JobQuery, JobRef, JobResult, JobState, JobStatus, JobStatuses, NewJob, NewJobs, Progress, RunningJob, StoredJob, StoredOutcome,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
+pub use jobs::{JOB_ID_HEADER, JOBS, PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
 pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 pub use reply::ACK_AGE_BOUNDS_MS;

@@ -26,6 +26,7 @@ fn the_descriptors_have_all_services() {
             "mq.v1.ConsumerService",
             "mq.v1.ExchangeService",
             "mq.v1.GroupService",
+            "mq.v1.JobService",
             "mq.v1.ProducerService",
             "mq.v1.QueueService",
             "mq.v1.ScheduleService",

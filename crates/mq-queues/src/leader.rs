@@ -17,6 +17,9 @@ mod filter;
 mod fullness;
 mod halves;
 mod inspection;
+mod job_changes;
+mod job_status;
+mod job_waits;
 mod kept_locks;
 mod key_handover;
 mod key_order;
@@ -26,7 +29,9 @@ mod lender;
 mod limits;
 mod lookahead;
 mod losses;
+mod naming;
 mod obstacles;
+mod outcomes;
 mod parked;
 mod permits;
 mod pulls;
@@ -52,6 +57,9 @@ use deferred_locks::DeferredLocks;
 use fullness::Fullness;
 use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
+use crate::state::jobs::NO_QUEUE;
+use job_waits::JobWaits;
+use naming::NamesInFlight;
 use mq_model::Alarm;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::image::DeclaredQueue;
@@ -93,7 +101,11 @@ pub struct Leader {
     /// The recalls that are not applied yet, each with its entry.
     recalling: BTreeMap<Offset, Index>,
     scanned: Vec<(Scan, Result<Scanned, String>)>,
-    /// The newest entry with commands.
+    names: NamesInFlight,
+    waits: JobWaits,
+    /// The first entry that this leader may have proposed.
+    first_entry: Index,
+    /// The newest entry with commands, or with the batch that they announce.
     last_entry: Index,
     deferred: DeferredLocks,
     fullness: Fullness,
@@ -105,8 +117,8 @@ pub struct Leader {
 
 impl Leader {
     /// A leader that has yet to open its queues.
-    pub fn new(term: Term) -> Leader {
-        Leader { term, ..Leader::default() }
+    pub fn new(term: Term, first_entry: Index) -> Leader {
+        Leader { term, first_entry, ..Leader::default() }
     }
 
     /// Whether a request other than a pull waits for its reply, or a lock for an entry.
@@ -115,9 +127,9 @@ impl Leader {
         has_requests || !self.deferred.is_empty()
     }
 
-    /// Whether pulls wait for records. [`Leader::alarm`] covers their deadlines.
+    /// Whether pulls wait for records, or queries for jobs. [`Leader::alarm`] covers their deadlines.
     pub fn has_pulls(&self) -> bool {
-        self.queues
+        !self.waits.is_empty() || self.queues
             .values()
             .any(|queue| !queue.pulls.is_empty() || queue.handover.waiting_requests().next().is_some())
     }
@@ -152,8 +164,9 @@ impl Leader {
         if !self.has_followed(topic) || !self.sweeps.is_empty() || !self.deferred.is_empty() {
             return Alarm::NOW;
         }
-        let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
-        self.queues.values().map(|queue| turns::alarm(queue)).fold(summaries, Alarm::earlier)
+        let due_ms = self.summaries_due_ms.into_iter().chain(self.waits.next_deadline_ms()).min();
+        let own = Alarm { monotonic_ms: due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
+        self.queues.values().map(|queue| turns::alarm(queue)).fold(own, Alarm::earlier)
     }
 
     /// Takes the outcome of a scan, for the next run.
@@ -211,6 +224,8 @@ impl Leader {
             self.listed = None;
         }
         self.sweeps.applied(index);
+        self.names.applied(index);
+        self.waits.applied(commands, transitions);
         self.recalling.retain(|_, entry| index < *entry);
         let restarts = commands.commands.iter().filter(|it| matches!(it.change, Some(Change::Restart(_))));
         let restarted = BTreeSet::from_iter(restarts.map(|command| command.queue));
@@ -262,6 +277,7 @@ impl Leader {
                 queue.scanned(&scan, outcome, context);
             }
         }
+        self.review_waits(topic, context);
         let mut answers = Vec::new();
         for (id, request) in std::mem::take(&mut self.postponed).into_iter().chain(requests) {
             let is_repeatable = request.is_repeatable();
@@ -329,7 +345,7 @@ impl Leader {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
                     let queue = self.queues.entry(listed.id).or_insert(Box::new(queue));
                     leases::restore_locks(queue, context);
-                    queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
+                    queue.paused_until = self.recalling.values().copied().fold(self.names.last_replacement, Index::max);
                 }
                 (_, None) => {
                     let from = opening_offset(listed, context);
@@ -360,8 +376,15 @@ impl Leader {
             self.postponed.push((id, request));
             return Ok(None);
         }
-        if let Some(Operation::Recall(recall)) = request.operation {
-            return Ok(Some(Reply::Changed(self.recall(recall, context)?)));
+        match request.operation {
+            Some(Operation::Recall(recall)) => return Ok(Some(Reply::Changed(self.recall(recall, context)?))),
+            Some(Operation::FindJobs(new)) => return Ok(Some(Reply::FoundJobs(self.find_jobs(&new, context)))),
+            Some(Operation::ChangeJob(change)) => return Ok(Some(Reply::Changed(self.change_job(&change, context)?))),
+            Some(Operation::QueryJobs(query)) if request.queue == NO_QUEUE || self.queues.contains_key(&request.queue) => {
+                self.query_jobs(id, request.queue, query, context);
+                return Ok(None);
+            }
+            _ => {}
         }
         let Some(queue) = self.queues.get_mut(&request.queue) else {
             if topic.queues.iter().any(|listed| listed.id == request.queue) {
@@ -407,7 +430,10 @@ impl Leader {
             Operation::RollBackProvisionally(rollback) => {
                 return Ok(Some(Reply::Changed(roll_back_provisionally(queue, rollback, context)?)));
             }
-            Operation::Recall(_) => unreachable!("a recall needs no queue"),
+            Operation::Recall(_) | Operation::FindJobs(_) | Operation::ChangeJob(_) | Operation::QueryJobs(_) => {
+                unreachable!("the leader itself has taken this request")
+            }
+            Operation::ReportProgress(note) => queue.note_progress(note).map(|()| Reply::Changed(1))?,
             Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
@@ -444,6 +470,7 @@ impl Leader {
                 .push(Output::Reply(id, Err(if is_repeatable { refusal.clone() } else { unknown.clone() })));
         }
         self.postponed.into_iter().for_each(|(id, _)| outputs.push(Output::Reply(id, Err(refusal.clone()))));
+        self.waits.refuse(refusal, outputs);
         for queue in self.queues.into_values() {
             self.sweeps.refuse(queue.id, refusal, outputs);
             queue.abandon(refusal, outputs);

@@ -14,6 +14,7 @@
 //! - `backlog` and `state` are what every replica keeps, and `command` is how the leader changes that.
 //! - `leader` has the rules. `leader/pulls` and `leader/deliveries` deliver, `leader/acks` settles, and `leader/leases` follows
 //!   consumers and sessions.
+//! - `job_table` and `state/jobs` keep the names and outcomes of jobs. `leader/naming` and `leader/job_*` decide and answer.
 //! - `failures` decides when a record is given up, and `isolation` separates poison records from others.
 //! - Both shells read records ahead of their delivery by `scan`.
 //!
@@ -30,6 +31,7 @@ mod command;
 mod discards;
 mod failures;
 mod isolation;
+mod job_table;
 mod key_rests;
 mod leader;
 mod listing;

@@ -3,15 +3,19 @@
 //! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
 //! its locks and its status: only its *location*, where it is read, is that of the copy.
 
+mod commands;
+pub(crate) mod jobs;
 mod patch;
 
 pub use patch::QueuePatch;
 
 use super::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::discards::DiscardLog;
+use crate::job_table::JobTable;
 use crate::ttl::TtlHistory;
+use jobs::{Applying, NO_QUEUE};
 use mq_model::invariants::Check;
-use mq_model::queues::{Change, DiscardCause, QueueCommand, QueueCommands};
+use mq_model::queues::{Change, DiscardCause, QueueCommand, StoredJob};
 use mq_model::store::queues::{Backlog as BacklogWire, Run as RunWire, State as StateWire};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
@@ -22,6 +26,8 @@ use std::ops::Range;
 
 /// The number of the field `backlogs` in the stored state.
 const BACKLOGS_TAG: u32 = 20;
+/// The number of the field `jobs`.
+const JOBS_TAG: u32 = 25;
 /// How many runs are encoded at a time.
 const ENCODED_RUNS_COUNT: usize = 256;
 
@@ -39,7 +45,8 @@ pub struct QueueState {
     copies: RangeMap<Offset, u64>,
     /// The locations of recalled records and of their copies, until they are trimmed.
     pub(crate) recalled: RangeSet<Offset>,
-    /// The command that announces copies, if it was in the last entry.
+    pub(crate) jobs: JobTable,
+    /// The command that announces copies or jobs, if it was in the last entry.
     announced: Option<QueueCommand>,
     /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
     pub(crate) has_missed_entries: bool,
@@ -48,8 +55,8 @@ pub struct QueueState {
 impl Default for QueueState {
     fn default() -> QueueState {
         let TrimPoint { prev_index: index, prev_term: term, .. } = TrimPoint::INITIAL;
-        let (backlogs, copies, recalled) = Default::default();
-        QueueState { index, term, backlogs, copies, recalled, announced: None, has_missed_entries: false }
+        let (backlogs, copies, recalled, jobs) = Default::default();
+        QueueState { index, term, backlogs, copies, recalled, jobs, announced: None, has_missed_entries: false }
     }
 }
 
@@ -94,9 +101,14 @@ impl QueueState {
         copies.chain(original.map(|run| run.start)).min().unwrap_or(END)
     }
 
-    /// Whether there are no queues, and no recalls for later ones.
+    /// Whether there are no queues, and no recalls or jobs for later ones.
     pub fn is_empty(&self) -> bool {
-        self.backlogs.is_empty() && self.recalled.is_empty()
+        self.backlogs.is_empty() && self.recalled.is_empty() && self.jobs.is_empty()
+    }
+
+    /// About how much memory the names and outcomes of jobs take.
+    pub fn jobs_bytes(&self) -> u64 {
+        self.jobs.size_bytes()
     }
 
     /// About how much memory the backlogs take.
@@ -123,9 +135,9 @@ impl QueueState {
 
     /// Replaces all queues by those of [`QueueState::renumbered`].
     pub fn load(&mut self, saved: &[u8]) {
-        let QueueState { backlogs, copies, recalled, .. } =
+        let QueueState { backlogs, copies, recalled, jobs, .. } =
             QueueState::decode(saved, self.index, self.term).unwrap_or_default();
-        (self.backlogs, self.copies, self.recalled) = (backlogs, copies, recalled);
+        (self.backlogs, self.copies, self.recalled, self.jobs) = (backlogs, copies, recalled, jobs);
     }
 
     /// The queues of a backup under new ids, without those that get none; `None`: the bytes are no queues. Any record
@@ -138,6 +150,18 @@ impl QueueState {
             Some((*new_ids.get(&id)?, backlog))
         };
         state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
+
+        let renumber_job = |mut job: StoredJob| {
+            job.outcomes.retain_mut(|outcome| {
+                let new_id = new_ids.get(&outcome.queue).inspect(|new_id| outcome.queue = **new_id);
+                new_id.is_some() || outcome.queue == NO_QUEUE
+            });
+            job
+        };
+        state.jobs = state.jobs.stored(Offset(0)..end).map(renumber_job).collect();
+        if !state.backlogs.is_empty() {
+            state.sweep_jobs();
+        }
         Some(state)
     }
 
@@ -158,13 +182,19 @@ impl QueueState {
             self.backlogs.clear(); // they have settled offsets that new records will get
             self.copies.clear();
             self.recalled.clear();
+            self.jobs = JobTable::default();
         }
         self.has_missed_entries |= !continues && !is_covered;
         let announced = self.announced.take().filter(|_| continues && meta.term == self.term);
         (self.index, self.term) = (meta.index, meta.term);
         let mut transitions = Transitions::new();
         if let Some(command) = announced.filter(|_| meta.kind == EntryKind::Data) {
-            self.apply_copies(&command, meta.base_offset..meta.end_offset(), &mut transitions);
+            let batch = meta.base_offset..meta.end_offset();
+            if let Some(Change::Name(new)) = &command.change {
+                self.add_jobs(new, batch, &mut Applying { at_ms: meta.appended_at_ms, transitions: &mut transitions });
+            } else {
+                self.apply_copies(&command, batch, &mut transitions);
+            }
         }
         Some(transitions)
     }
@@ -185,118 +215,6 @@ impl QueueState {
         }
     }
 
-    fn apply_copies(
-        &mut self,
-        announced: &QueueCommand,
-        batch: Range<Offset>,
-        transitions: &mut Transitions,
-    ) {
-        let mut location = batch.start;
-        for run in announced.runs().filter(|run| !run.is_empty() && run.end <= batch.start) {
-            let count = (run.end - run.start).min(batch.end - location);
-            if count > 0 {
-                self.copies.insert(run.start..run.start + count, location - run.start);
-                let is_recalled = |at: &u64| self.recalled.contains(&(run.start + *at));
-                for at in Vec::from_iter((0..count).filter(is_recalled)) {
-                    self.recalled.insert((location + at).alone());
-                }
-                location = location + count;
-            }
-        }
-        for (queue, backlog) in &mut self.backlogs {
-            backlog.apply(&Change::Settle(()), batch.start..location, transitions.entry(*queue).or_default());
-        }
-    }
-
-    /// Applies the commands of an entry. `end`: the offset of the next record, which no command may touch.
-    pub fn apply(&mut self, commands: &QueueCommands, end: Offset, transitions: &mut Transitions) {
-        for command in &commands.commands {
-            let Some(change) = &command.change else { continue };
-            match (change, self.backlogs.get_mut(&command.queue)) {
-                (Change::Copy(()), _) => self.announced = Some(command.clone()),
-                (Change::Recall(()), _) => {
-                    let offsets = command.runs().flat_map(|run| Offset::each(run.start..run.end.min(end)));
-                    offsets.for_each(|offset| self.recall(offset, transitions));
-                }
-                (Change::Open(from), None) | (Change::Restart(from), Some(_)) => {
-                    self.open(command.queue, end.min(Offset(*from)));
-                }
-                (Change::SetTtl(change), Some(backlog)) => backlog.ttls.apply(*change, end),
-                (Change::KeepLocks(kept), Some(backlog)) => {
-                    command.runs().for_each(|run| backlog.end_locks(run));
-                    kept.locks.iter().for_each(|lock| backlog.keep_lock(*lock));
-                }
-                (Change::RestKeys(rests), Some(backlog)) => backlog.resting_keys.apply(rests),
-                (Change::CountDiscards(it), Some(backlog)) => backlog.discards.count(it.cause(), it.count),
-                (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
-                (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
-                (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
-                    backlog.delivery_bound = backlog.delivery_bound.max(Offset(*delivery_bound));
-                }
-                (_, Some(backlog)) => {
-                    let changed = transitions.entry(command.queue).or_default();
-                    let end = if mq_types::planted!("purge_takes_later_records") { END } else { end };
-                    command
-                        .runs()
-                        .for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
-                }
-                (_, None) => {}
-            }
-        }
-    }
-
-    /// A copy may have been appended since the leader has allowed the recall.
-    fn recall(&mut self, offset: Offset, transitions: &mut Transitions) {
-        for location in [offset, self.location(offset)] {
-            self.recalled.insert(location.alone());
-            for (queue, backlog) in &mut self.backlogs {
-                backlog.apply(&Change::Settle(()), location.alone(), transitions.entry(*queue).or_default());
-            }
-        }
-    }
-
-    fn open(&mut self, queue: u64, from: Offset) {
-        let mut backlog = QueueBacklog::starting_at(from);
-        if let Some(before) = self.backlogs.remove(&queue) {
-            backlog.delivery_bound = before.delivery_bound;
-            backlog.ttls = before.ttls;
-            backlog.resting_keys = before.resting_keys;
-            backlog.discards = before.discards;
-            backlog.discards.forget(&ALL);
-        }
-        for (run, distance) in self.copies.overlapping(from..END) {
-            let copies = run.start.max(from) + *distance..run.end + *distance;
-            backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
-        }
-        for run in
-            self.recalled.overlapping(from..END).filter(|_| !mq_types::planted!("later_queue_ignores_recall"))
-        {
-            backlog.apply(&Change::Settle(()), run.clone(), &mut Vec::new());
-        }
-        self.backlogs.insert(queue, backlog);
-    }
-
-    /// Settles the records that are deleted by a new log start.
-    pub fn trim(&mut self, log_start: Offset, transitions: &mut Transitions) {
-        if log_start > Offset(0) {
-            self.recalled.remove(Offset(0)..log_start);
-        }
-        let kept_from = |distance: u64| Offset(log_start.0.saturating_sub(distance));
-        let deleted = self.copies.iter().map(|(run, distance)| run.start..run.end.min(kept_from(*distance)));
-        for run in Vec::from_iter(deleted.filter(|run| !run.is_empty())) {
-            self.copies.remove(run);
-        }
-        for (queue, backlog) in &mut self.backlogs {
-            let changed = transitions.entry(*queue).or_default();
-            self.copies.gaps(&(Offset(0)..log_start)).for_each(|run| backlog.discards.trim(&run));
-            let below = backlog.first().min(log_start)..log_start;
-            for run in self.copies.gaps(&below) {
-                backlog.apply(&Change::Settle(()), run, changed);
-            }
-            backlog.trimmed_count += changed.iter().map(|it| it.offsets.end - it.offsets.start).sum::<u64>();
-        }
-    }
-
     /// The bytes to append to those of the producer table, which covers the same entries. Both are Protobuf messages
     /// with different fields, so each decoder skips the other's. A partition without queues adds nothing.
     pub fn encode(&self) -> Vec<u8> {
@@ -310,17 +228,26 @@ impl QueueState {
         let wire = StateWire {
             recalled: recalled.map(run_of).collect(),
             backlogs: Vec::new(),
+            jobs: Vec::new(),
             copies: copies.collect(),
             announced: self.announced.clone(),
             has_missed_entries: self.has_missed_entries,
         };
         bytes.extend(wire.encode_to_vec());
+        if !mq_types::planted!("snapshot_without_jobs") {
+            self.encode_jobs(Offset(0), &mut bytes);
+        }
         bytes
+    }
+
+    /// Appends the jobs from this offset on to an encoded state.
+    pub fn encode_jobs(&self, from: Offset, bytes: &mut Vec<u8>) {
+        self.jobs.stored(from..END).for_each(|job| prost::encoding::message::encode(JOBS_TAG, &job, bytes));
     }
 
     /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
     pub fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
-        let StateWire { backlogs, copies, announced, has_missed_entries, recalled } =
+        let StateWire { backlogs, copies, announced, has_missed_entries, recalled, jobs } =
             StateWire::decode(bytes).ok()?;
         let mut state = QueueState { index, term, announced, has_missed_entries, ..QueueState::default() };
         for BacklogWire {
@@ -354,6 +281,7 @@ impl QueueState {
             state.copies.insert(offsets_of(&run).filter(|it| run.distance <= END - it.end)?, run.distance);
         }
         state.recalled = recalled.iter().map(offsets_of).collect::<Option<_>>()?;
+        state.jobs = jobs.into_iter().map(|job| (job.offset < END.0).then_some(job)).collect::<Option<_>>()?;
         Some(state)
     }
 

@@ -119,6 +119,8 @@ reasons! {
     QueueInUse = 63, "QUEUE_IN_USE";
     /// The schedule does not exist.
     UnknownSchedule = 64, "UNKNOWN_SCHEDULE";
+    /// The job is running, has ended or is unknown, so it cannot be rescheduled.
+    JobNotPending = 65, "JOB_NOT_PENDING";
     /// The user does not exist.
     UnknownUser = 70, "UNKNOWN_USER";
     /// A user with this name already exists.

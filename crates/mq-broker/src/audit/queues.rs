@@ -124,6 +124,10 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         | Operation::RollBackProvisionally(_)
         | Operation::Borrow(_)
         | Operation::Lend(_)
+        | Operation::FindJobs(_)
+        | Operation::QueryJobs(_)
+        | Operation::ChangeJob(_)
+        | Operation::ReportProgress(_)
         | Operation::SetPrefetch(_) => return None,
     })
 }

@@ -30,6 +30,11 @@ impl BrokerSession {
         super::RouteCalls { client: self }
     }
 
+    /// Jobs, with their IDs and outcomes.
+    pub fn jobs(&self) -> super::JobCalls<'_> {
+        super::JobCalls { client: self }
+    }
+
     /// Recurring schedules.
     pub fn schedules(&self) -> super::ScheduleCalls<'_> {
         super::ScheduleCalls { client: self }

@@ -61,6 +61,7 @@ impl Partition {
         self.check_serving(status, turn)?;
         match request.operation {
             Some(queues::Operation::Describe(_) | queues::Operation::Peek(_)) => Ok(()),
+            Some(queues::Operation::QueryJobs(queues::JobQuery { wait_ms: 0, .. })) => Ok(()),
             _ => self.archive.check_not_handed_over(turn),
         }
     }

@@ -7,6 +7,7 @@ mod cleanup;
 pub mod control;
 
 mod delete;
+mod jobs;
 mod keys;
 mod markers;
 mod packed;
@@ -388,7 +389,7 @@ impl StateMachine for Partition {
     fn build_entries(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
         let (offsets, topic) =
             (self.log_start..self.last_stable(), self.topic.as_deref().filter(|it| !it.in_trash));
-        self.queues.run(topic, offsets, status, builder.as_mut(), turn);
+        self.queues.run(topic, (offsets, self.high_watermark), status, builder.as_mut(), turn);
         self.build_all(status, builder, turn);
         if let Some(builder) = builder.as_mut().filter(|builder| !builder.is_empty()) {
             self.queues.build_deferred(builder);

@@ -5,6 +5,7 @@
 
 use super::acks::{PendingRequest, ProposalKind};
 use super::archive::{Built, build_load, may_load};
+use super::jobs::jobs_of;
 use super::producers::{AppendedBatch, Original};
 use super::queue_driver::Queues;
 use super::{Control, Partition};
@@ -16,8 +17,9 @@ use mq_model::api::{
 use mq_model::archive;
 use mq_model::config::TopicConfig;
 use mq_model::pressure::StateKind;
-use mq_model::queues::HIDDEN_COPIES;
+use mq_model::queues::{HIDDEN_COPIES, NewJobs};
 use mq_model::schedules::OfferTick;
+use mq_types::batch::CallKeys;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Body, Index, Offset};
 use std::collections::VecDeque;
@@ -67,7 +69,8 @@ pub(super) struct Proposal {
 
 /// What a leader does with a batch that it does not refuse.
 enum Verdict {
-    Append,
+    /// With the jobs of its records, if they have names.
+    Append(Option<NewJobs>),
     Duplicate(Original),
     /// Decide when this leader serves.
     Wait,
@@ -82,7 +85,7 @@ impl Partition {
         turn: &mut Turn,
     ) {
         assert!(self.proposals.is_empty(), "every proposal was taken or refused in the turn that made it");
-        let has_keys = self.produces.iter().any(|(_, produce)| produce.batch.call_keys().is_some());
+        let has_keys = self.produces.iter().any(|(_, produce)| idempotency_keys(produce).is_some());
         self.follow_keys(status, has_keys, turn);
         if let Some(builder) = builder {
             self.note_set_back(builder, turn);
@@ -92,9 +95,13 @@ impl Partition {
         for (id, produce) in std::mem::take(&mut self.produces) {
             let size_bytes = produce.batch.batch().len_bytes();
             match self.admit(&produce, in_flight_bytes, status, builder.as_ref(), turn) {
-                Ok(Verdict::Append) => {
+                Ok(Verdict::Append(jobs)) => {
                     in_flight_bytes += size_bytes;
-                    self.append(id, produce, builder.as_mut().expect("only a leader admits batches"), turn);
+                    let builder = builder.as_mut().expect("only a leader admits batches");
+                    if let Some(jobs) = jobs {
+                        self.announce_jobs(jobs, builder, turn);
+                    }
+                    self.append(id, produce, builder, turn);
                 }
                 Ok(Verdict::Duplicate(original)) => {
                     self.answer_duplicate(id, &produce, original, status, turn);
@@ -169,7 +176,7 @@ impl Partition {
         self.check_health(status)?;
         let config = *self.check_topic(status, turn)?;
         let builder = builder.ok_or_else(|| turn.not_leader(status.leadership))?;
-        let (batch, call_keys) = (produce.batch.batch(), produce.batch.call_keys());
+        let (batch, call_keys) = (produce.batch.batch(), idempotency_keys(produce));
         let size_bytes = batch.len_bytes();
         if status.withholds_state {
             return Err(turn.not_leader(status.leadership)); // batches that waited would hold memory without a time limit
@@ -185,6 +192,10 @@ impl Partition {
             // The log may hold batches of this producer or key that are not applied yet, or a fence.
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
+        let jobs = jobs_of(&produce.batch)?;
+        if jobs.is_some() && !self.knows_all_names(status, builder) {
+            return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
+        }
         self.check_transaction(&produce.batch)?;
         // A duplicate is stored already, so none of the later refusals would be true of it.
         let (appended_at_ms, now_ms) = (builder.appended_at_ms(), turn.now.monotonic_ms);
@@ -193,6 +204,10 @@ impl Partition {
         }
         if let Some(call_keys) = call_keys {
             self.keys.check_new(call_keys, batch)?;
+        }
+        if let Some(jobs) = &jobs {
+            self.check_jobs(jobs, builder, turn)?;
+            self.queues.check_room_for_jobs(status.quorum, turn)?;
         }
         self.archive.check_not_handed_over(turn)?;
         check_gaps(produce)?;
@@ -214,11 +229,11 @@ impl Partition {
         self.queues.check_room(batch.record_count(), builder.next_offset(), turn.running.monotonic_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;
-        Ok(Verdict::Append)
+        Ok(Verdict::Append(jobs))
     }
 
     fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder, turn: &Turn) {
-        if let Some(call_keys) = produce.batch.call_keys() {
+        if let Some(call_keys) = idempotency_keys(&produce) {
             self.keys.announce(Arc::clone(call_keys), builder, turn);
         }
         let base_offset = builder.next_offset();
@@ -258,7 +273,7 @@ impl Partition {
                 run.offset < self.high_watermark.0 && self.queues.is_unfinished(Offset(run.offset), topic)
             });
         match self.admit(&produce, *in_flight_bytes, status, Some(builder), turn) {
-            Ok(Verdict::Append) => {}
+            Ok(Verdict::Append(_)) => {}
             Ok(_) => unreachable!("a tick has no producer, and its leader serves"),
             // A skipped tick adds nothing to the queue.
             Err(Error::QueueFull { .. }) if is_skipped => {}
@@ -443,6 +458,10 @@ impl Partition {
             }
         }
     }
+}
+
+fn idempotency_keys(produce: &api::Produce) -> Option<&Arc<CallKeys>> {
+    produce.batch.call_keys().filter(|keys| keys.jobs.is_empty())
 }
 
 fn check_in_flight(in_flight_bytes: usize, size_bytes: usize, turn: &Turn) -> Result<(), Error> {

@@ -143,7 +143,7 @@ impl Queues {
     }
 
     fn size_bytes(&self) -> usize {
-        self.state.size_bytes() as usize + self.state.recalled_runs_count() * size_of::<Range<Offset>>()
+        (self.state.size_bytes() + self.state.jobs_bytes()) as usize + self.state.recalled_runs_count() * size_of::<Range<Offset>>()
     }
 
     /// Applies a committed entry.
@@ -151,7 +151,7 @@ impl Queues {
         let Some(mut transitions) = self.state.advance(meta) else { return };
         let (mut commands, had_recalls) = (&QueueCommands::default(), self.state.recalled_runs_count() > 0);
         match control {
-            Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
+            Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, meta.appended_at_ms, &mut transitions),
             Some((Control::Queues(own), _)) => commands = own,
             Some((
                 Control::Objects(_) | Control::Keys(_) | Control::Tick(_) | Control::ForgetProducers { .. },
@@ -159,7 +159,7 @@ impl Queues {
             ))
             | None => {}
         }
-        self.state.apply(commands, meta.base_offset, &mut transitions);
+        self.state.apply(commands, meta, &mut transitions);
         let has_ended_recalls = had_recalls && self.state.recalled_runs_count() == 0;
         if has_ended_recalls
             || !commands.commands.is_empty()
@@ -217,7 +217,7 @@ impl Queues {
     pub(crate) fn request(&mut self, id: RequestId, request: Request) {
         let needs_no_check = matches!(
             request.operation,
-            Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_) | Operation::Lend(_))
+            Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_) | Operation::Lend(_) | Operation::ReportProgress(_))
         ) || mq_types::planted!("deposed_leader_delivers");
         match needs_no_check {
             true => self.requests.push((id, request)),
@@ -277,11 +277,11 @@ impl Queues {
     }
 
     /// Lets the leader handle all that has come, and adds its commands to the entries of this turn. `offsets`: the log
-    /// start and the last stable offset.
+    /// start and the last stable offset, with the high watermark.
     pub(crate) fn run(
         &mut self,
         topic: Option<&TopicState>,
-        offsets: Range<Offset>,
+        (offsets, high_watermark): (Range<Offset>, Offset),
         status: &ReplicaStatus,
         builder: Option<&mut EntryBuilder>,
         turn: &mut Turn,
@@ -295,12 +295,13 @@ impl Queues {
         }
         let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
         self.needs_run = false;
-        let leader = self.leader.get_or_insert_with(|| Box::new(Leader::new(status.leadership.term)));
+        let leader = self.leader.get_or_insert_with(|| Box::new(Leader::new(status.leadership.term, builder.next_index())));
         let limits = self.limits.for_turn(&self.state, status.quorum, turn);
         let partition = PartitionTurn {
             quorum: status.quorum,
             state: &self.state,
             offsets,
+            high_watermark,
             restored: topic.keeps_all_until_ms.map(|until_ms| (topic.restored_end, until_ms)),
             applied: status.applied,
             entry: builder.next_index(),
@@ -318,6 +319,16 @@ impl Queues {
         if let Some(commands) = commands {
             builder.push(Body::Control(Control::Queues(commands).encode()));
         }
+    }
+
+    /// The leader of a replica that serves, with the state. Jobs need one before the topic has a queue.
+    pub(super) fn leader_of_jobs(&mut self, builder: &EntryBuilder) -> (&mut Leader, &QueueState) {
+        (self.leader.get_or_insert_with(|| Box::new(Leader::new(builder.term(), builder.next_index()))), &self.state)
+    }
+
+    /// Checks that the partition may remember more jobs.
+    pub(super) fn check_room_for_jobs(&mut self, quorum: QuorumId, turn: &Turn) -> Result<(), Error> {
+        self.limits.for_turn(&self.state, quorum, turn).check_room_for_jobs(&self.state)
     }
 
     /// Adds the commands that have waited for another write.

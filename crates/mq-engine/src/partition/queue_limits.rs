@@ -21,6 +21,10 @@ const SCANNED_BYTES: usize = 128;
 /// However many partitions share a broker, each may have this many locks, and backlogs of this size.
 const LOCKS_MIN_COUNT: usize = 16;
 const BACKLOG_BYTES_MIN: usize = 2 << 10;
+/// Outcomes may take half of the memory for backlogs. Without pressure, a partition shares that with at most so many others.
+const OUTCOME_SHARES_MAX_COUNT: usize = 32;
+/// However many partitions share a broker, each may have this many bytes of outcomes, which is more than the largest one.
+const OUTCOMES_BYTES_MIN: usize = 256 << 10;
 
 pub(super) fn queue_state_bytes(state: &QueueState, leader: Option<&Leader>) -> StateBytes {
     let mut bytes = StateBytes::default();
@@ -29,7 +33,8 @@ pub(super) fn queue_state_bytes(state: &QueueState, leader: Option<&Leader>) -> 
     // Every queue counts for something, since the engine finds the partitions with queues by this number.
     bytes[StateKind::Backlogs] = queues_count
         + BACKLOG_FACTOR * state.size_bytes() as usize
-        + state.recalled_runs_count() * RECALL_BYTES;
+        + state.recalled_runs_count() * RECALL_BYTES
+        + state.jobs_bytes() as usize;
     if let Some(leader) = leader {
         bytes[StateKind::Deliveries] = leader.taken_count() * LOCK_BYTES
             + leader.scanned_count() * SCANNED_BYTES
@@ -64,6 +69,11 @@ impl QueueLimits {
         } else {
             self.backlog_bytes_at_pressure = None;
         }
+
+        let shares_max_count = if limits.growth_refusal.is_some() { usize::MAX } else { OUTCOME_SHARES_MAX_COUNT };
+        let shares_count = turn.image.topics.queue_partition_count().clamp(1, shares_max_count);
+        let share_bytes = options.state_limits.bytes[StateKind::Backlogs] / 2 / shares_count;
+        limits.outcomes_bytes_max = limits.outcomes_bytes_max.min(share_bytes as u64).max(OUTCOMES_BYTES_MIN as u64);
 
         // Only the leader has locks, so the memory of the followers does not matter.
         if turn.pressures.of(options.broker).is_full(StateKind::Deliveries) {

@@ -29,7 +29,7 @@ fn keyed(quorum: QuorumId, numbers: impl IntoIterator<Item = u64>, partition_cou
     keys.iter().for_each(|_| builder.push(&NewRecord::default()).expect("it is small"));
     let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
     let batch = validate(&builder.finish(Compression::None), &limits).expect("it is well-formed");
-    let batch = batch.with_call_keys(Some(Arc::new(CallKeys { keys, partition_count })));
+    let batch = batch.with_call_keys(Some(Arc::new(CallKeys { keys, partition_count, jobs: Vec::new() })));
     Request::Produce(Produce { quorum, batch, acks: Acks::Majority, expected_next_offset: None })
 }
 

@@ -11,6 +11,7 @@ mod flow;
 mod gaps;
 mod headers;
 mod isolation;
+mod jobs;
 mod kept_locks;
 mod limits;
 mod lookahead;

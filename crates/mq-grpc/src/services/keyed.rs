@@ -253,20 +253,15 @@ fn add_records(
                 ));
             }
         };
-        let timestamp_ms = record.timestamp.map(|time| to_ms("records.timestamp", &time)).transpose()?;
-        let headers =
-            record.headers.into_iter().map(|header| RecordHeader { key: header.key, value: header.value });
-        let (key, value) = (record.key, record.value);
-        keyed.records.push(SentRecord {
-            topic,
-            partition,
-            timestamp_ms,
-            key,
-            value,
-            headers: headers.collect(),
-        });
+        keyed.records.push(sent_record(record, topic, partition)?);
     }
     Ok(())
+}
+
+pub(super) fn sent_record(record: v1::Record, topic: u32, partition: Option<u32>) -> Result<SentRecord, Error> {
+    let timestamp_ms = record.timestamp.map(|time| to_ms("records.timestamp", &time)).transpose()?;
+    let headers = record.headers.into_iter().map(|header| RecordHeader { key: header.key, value: header.value });
+    Ok(SentRecord { topic, partition, timestamp_ms, key: record.key, value: record.value, headers: headers.collect() })
 }
 
 fn places(answer: &KeyedAnswer) -> (Vec<i32>, Vec<i64>) {

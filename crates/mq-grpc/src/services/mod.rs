@@ -58,6 +58,7 @@ pub(crate) mod exchange;
 mod existing_topic;
 mod fetch_stream;
 pub(crate) mod group;
+pub(crate) mod job;
 pub(crate) mod keyed;
 mod paced_requests;
 mod produce_many;

@@ -1,6 +1,6 @@
 //! QueueService: workers that lock and acknowledge single records, and what operators do with queues.
 
-mod acks;
+pub(super) mod acks;
 mod discards;
 pub(super) mod messages;
 mod notices;

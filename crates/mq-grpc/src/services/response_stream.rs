@@ -69,7 +69,7 @@ where
 }
 
 /// Runs a stream that only reads, and ends it when the broker stops or the client is no longer logged in.
-pub(crate) async fn until_stopped(call: Call, run: impl Future<Output = Answer<()>>) -> Answer<()> {
+pub(crate) async fn until_stopped<T>(call: Call, run: impl Future<Output = Answer<T>>) -> Answer<T> {
     tokio::select! {
         biased;
         error = call.broker.until_session_ends() => Err(counted(error)),

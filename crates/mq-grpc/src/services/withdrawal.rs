@@ -13,7 +13,7 @@ const RETRY_AFTER_MS: u32 = 250;
 pub(super) fn check(call: &Call, service: &str) -> Result<(), Status> {
     let Some(fault) = call.broker.diagnosis().withdrawal() else { return Ok(()) };
     let is_refused = match service {
-        "ProducerService" | "GroupService" | "QueueService" => true,
+        "ProducerService" | "GroupService" | "QueueService" | "JobService" => true,
         // The others may be down, and then this is the only place to read committed records. A reader at their end is
         // told that there is no leader; but a shard that hangs does not notice that.
         "ConsumerService" => fault == Fault::HungDisk,

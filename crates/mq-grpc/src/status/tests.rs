@@ -65,6 +65,7 @@ fn every_error() -> Vec<Error> {
         Error::QueueFull { group: "g".to_owned(), room: 2 },
         Error::UnknownQueue { group: "g".to_owned(), topic: topic() },
         Error::QueueInUse { group: "g".to_owned() },
+        Error::JobNotPending { why: "it is running" },
         Error::UnknownSchedule { name: "s".to_owned() },
         Error::Internal { what: "a test" },
     ];
@@ -127,6 +128,7 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::UnknownQueue { .. }
             | Error::QueueInUse { .. }
             | Error::UnknownSchedule { .. }
+            | Error::JobNotPending { .. }
             | Error::Remote { .. }
             | Error::Internal { .. } => {}
         }

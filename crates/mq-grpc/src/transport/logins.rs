@@ -51,7 +51,7 @@ pub(crate) async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
     }
-    if ["/Produce", "/ProduceOnce", "/ProduceAtomic", "/ProduceMany"]
+    if ["/Produce", "/ProduceOnce", "/ProduceAtomic", "/ProduceMany", "/Enqueue"]
         .iter()
         .any(|name| request.uri().path().ends_with(name))
     {

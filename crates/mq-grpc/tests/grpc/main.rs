@@ -18,6 +18,7 @@ mod forward;
 mod groups;
 mod guard;
 mod idempotence;
+mod jobs;
 mod keyed;
 mod large_batch;
 mod limits;

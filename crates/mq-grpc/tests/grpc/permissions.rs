@@ -1,6 +1,7 @@
 //! Every call says in its `.proto` file what it needs, and needs exactly that. A new call fails these tests until it
 //! has such a line, and a request here.
 
+use crate::jobs::{job, named};
 use crate::running::{Connected, at_anchor, at_offset, from, partition_of, start, start_as, to_partition};
 use crate::users::{of, rules};
 use http_body_util::BodyExt;
@@ -170,6 +171,11 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         "WatchUnresolved" => request!(WatchUnresolvedRequest { topic: "t" }),
         "SetSchedule" => request!(SetScheduleRequest { schedule: crate::schedules::yearly("s") }),
         "PauseSchedule" | "RunSchedule" | "DeleteSchedule" => request!(RunScheduleRequest { name: "s" }),
+        "Enqueue" => request!(EnqueueRequest { topic: "t", jobs: vec![job("own")] }),
+        "GetJob" | "CancelJob" => request!(CancelJobRequest { job: named("j") }),
+        "RescheduleJob" => request!(RescheduleJobRequest { job: named("j"), due_at: prost_types::Timestamp::default() }),
+        "AwaitJobs" => request!(AwaitJobsRequest { waits: vec![v1::JobWait { job: Some(named("j")), ..Default::default() }] }),
+        "ReportProgress" => request!(ReportProgressRequest { group: "g", lock_token: lock_token.clone() }),
         "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
         "DescribeTransaction" | "AbortTransaction" => {
             request!(DescribeTransactionRequest { transactional_id: "x" })
@@ -190,10 +196,11 @@ fn exchange_request(method: &str) -> Option<Vec<u8>> {
     })
 }
 
-/// Creates the queue of `g` on `t` and the schedule `s` again, if a call has deleted them.
+/// Creates the queue of `g` on `t`, the job `j` and the schedule `s` again, if a call has deleted them.
 async fn restore_subjects(running: &Connected) {
     running.set_schedule("admin", crate::schedules::yearly("s")).await.expect("it may");
     running.local().queues().open("t", "g", QueueDefaults::Native).await.expect("it may");
+    running.enqueue("admin", vec![job("j")]).await;
 }
 
 /// Whether a call fails for want of a permission, as a whole or in an item of its first response.

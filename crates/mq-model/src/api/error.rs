@@ -310,7 +310,7 @@ pub enum Error {
          you send them with another key"
     )]
     AttemptForgotten,
-    /// A partition or a coordinator has one of several idempotency keys already. The caller's broker then looks the keys up.
+    /// A partition or a coordinator has one of several idempotency keys or jobs already. The caller's broker then looks them up.
     #[error("an idempotency key of this batch is known already")]
     KeyKnown,
     /// A keyed batch was routed by outdated metadata. The caller's broker then routes it again.
@@ -421,6 +421,12 @@ pub enum Error {
     QueueInUse {
         /// The queue's group.
         group: String,
+    },
+    /// A job cannot be rescheduled.
+    #[error("the job cannot be rescheduled, because {why}")]
+    JobNotPending {
+        /// What has become of the job.
+        why: &'static str,
     },
     /// There is no such schedule, or the client may not see it.
     #[error("there is no schedule {name:?}")]

@@ -67,6 +67,7 @@ impl Error {
             Error::QueueFull { .. } => ErrorReason::QueueFull,
             Error::UnknownQueue { .. } => ErrorReason::UnknownQueue,
             Error::QueueInUse { .. } => ErrorReason::QueueInUse,
+            Error::JobNotPending { .. } => ErrorReason::JobNotPending,
             Error::UnknownSchedule { .. } => ErrorReason::UnknownSchedule,
             Error::Remote { reason, .. } => *reason,
             Error::Internal { .. } => ErrorReason::Internal,

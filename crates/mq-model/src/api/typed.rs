@@ -135,5 +135,7 @@ contents!(queues::Reply {
     Described(Box<queues::Summary>),
     Peeked(queues::Peeked),
     Lent(queues::Loan),
+    Jobs(queues::JobStatuses),
+    FoundJobs(queues::FoundJobs),
     Changed(u64),
 });

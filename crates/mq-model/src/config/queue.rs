@@ -50,6 +50,9 @@ configs! {
          Worker sessions use it only if it is set.";
     LOCKS_MAX = "locks.max": LIMIT,
         "Delivery pauses while consumers hold this many unacknowledged records of a partition, at least 1. -1: no limit.";
+    OUTCOME_TTL_MS = "outcome.ttl.ms": Number { default: 86_400_000, smallest: 1_000, largest: 366 * 86_400_000 },
+        "How long the outcome of a job with an ID is kept, in milliseconds. When outcomes fill their share of the memory, the \
+         oldest are forgotten earlier.";
     OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
         "What happens when the queue is full. drop-head: the oldest records become dead letters. refuse: producers \
          receive QUEUE_FULL.";
@@ -90,6 +93,7 @@ pub struct QueueConfig {
     pub bytes_max: Option<u64>,
     pub lock_ms: u32,
     pub locks_max: Option<u64>,
+    pub outcome_ttl_ms: i64,
     pub refuses_overflow: bool,
     pub highest_priority: u8,
     pub has_single_consumer: bool,
@@ -158,7 +162,8 @@ impl QueueConfig {
     pub fn features(configs: &BTreeMap<String, String>) -> impl Iterator<Item = Feature> {
         let has_flow_control = OF_FLOW_CONTROL.iter().any(|key| configs.contains_key(key.name));
         let retention_choice = configs.contains_key(KEEP_UNSETTLED.name).then_some(Self::RETENTION_CHOICE);
-        retention_choice.into_iter().chain(has_flow_control.then_some(Self::FLOW_CONTROL))
+        let jobs = configs.contains_key(OUTCOME_TTL_MS.name).then_some(crate::queues::JOBS);
+        retention_choice.into_iter().chain(has_flow_control.then_some(Self::FLOW_CONTROL)).chain(jobs)
     }
 
     /// Checks configs that a client wants a queue to have.
@@ -238,6 +243,7 @@ impl QueueConfig {
             ready_records_max: limit(&LENGTH_MAX),
             bytes_max: limit(&LENGTH_MAX_BYTES),
             lock_ms: LOCK_MS.number(configs) as u32,
+            outcome_ttl_ms: OUTCOME_TTL_MS.number(configs),
             locks_max: limit(&LOCKS_MAX).map(|max| max.max(1)),
             refuses_overflow: OVERFLOW.choice(configs) == "refuse",
             highest_priority: if has_key_order { 0 } else { PRIORITY_MAX.number(configs) as u8 },

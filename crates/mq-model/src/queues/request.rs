@@ -28,7 +28,7 @@ impl Request {
     /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
     pub fn is_repeatable(&self) -> bool {
         use Operation::{
-            Acknowledge, Describe, Peek, Recall, Resolve, RollBackProvisionally, Settle, WantFilter,
+            Acknowledge, ChangeJob, Describe, FindJobs, QueryJobs, ReportProgress, Peek, Recall, Resolve, RollBackProvisionally, Settle, WantFilter,
         };
         matches!(
             self.operation,
@@ -41,13 +41,20 @@ impl Request {
                     | Recall(_)
                     | Resolve(_)
                     | RollBackProvisionally(_)
+                    | FindJobs(_)
+                    | QueryJobs(_)
+                    | ChangeJob(_)
+                    | ReportProgress(_)
             )
         )
     }
 
     /// Whether the leader may hold the request for seconds.
-    pub fn is_pull(&self) -> bool {
-        matches!(self.operation, Some(Operation::Pull(_)))
+    pub fn is_poll(&self) -> bool {
+        match &self.operation {
+            Some(Operation::QueryJobs(query)) => query.wait_ms > 0,
+            operation => matches!(operation, Some(Operation::Pull(_))),
+        }
     }
 }
 
@@ -68,5 +75,10 @@ impl Ack {
     /// This verdict on these deliveries, without a delay or a reason.
     pub fn new(verdict: Verdict, tokens: Vec<Token>) -> Ack {
         Ack { tokens, verdict: verdict.into(), ..Ack::default() }
+    }
+
+    /// The size of the results.
+    pub fn results_bytes(&self) -> usize {
+        self.results.iter().map(|result| result.value.len()).sum()
     }
 }

@@ -27,7 +27,7 @@ impl Status {
         self.due_ms.is_none() && self.death.is_none()
     }
 
-    /// Whether a change concerns records with this status.
+    /// Whether a change concerns records with this status. A backlog gets [`Change::Finish`] as [`Change::Settle`].
     pub fn is_touched_by(&self, change: &Change) -> bool {
         match change {
             _ if self.is_committed && !mq_types::planted!("purge_takes_committed_half") => {
@@ -56,6 +56,11 @@ impl Status {
             | Change::SetTtl(_)
             | Change::KeepLocks(_)
             | Change::RestKeys(_)
+            | Change::Track(())
+            | Change::Finish(_)
+            | Change::Name(_)
+            | Change::Reschedule(_)
+            | Change::ForgetOutcomes(_)
             | Change::Copy(()) => false,
         }
     }

@@ -81,7 +81,7 @@ fn join(mut appends: Vec<Append>) -> Option<Append> {
     let batch = join_batches(appends.iter().map(|append| &append.batch))?;
     let call_keys = appends[0].call_keys.as_ref().map(|first| {
         let keys = appends.iter().flat_map(|append| &append.call_keys).flat_map(|it| it.keys.iter().copied());
-        Arc::new(CallKeys { keys: keys.collect(), partition_count: first.partition_count })
+        Arc::new(CallKeys { keys: keys.collect(), partition_count: first.partition_count, jobs: Vec::new() })
     });
     Some(Append { batch, deadline, call_keys, ..appends.pop()? })
 }

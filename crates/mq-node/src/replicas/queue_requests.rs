@@ -22,14 +22,16 @@ pub struct QueueRequests {
     pull_bytes: Budget,
     /// Pulls without a consumer are often left waiting by their callers, and must not keep out those that renew leases.
     anonymous_pull_bytes: Budget,
+    /// Waits for jobs are held like pulls, and a client may have any number of them.
+    wait_bytes: Budget,
     request_bytes: Budget,
 }
 
 impl QueueRequests {
     pub(crate) fn new(replicas: Arc<Replicas>) -> QueueRequests {
-        let [pull_bytes, anonymous_pull_bytes, request_bytes] = [IN_FLIGHT_BYTES_MAX as usize; 3]
+        let [pull_bytes, anonymous_pull_bytes, wait_bytes, request_bytes] = [IN_FLIGHT_BYTES_MAX as usize; 4]
             .map(|cap_bytes| replicas.memory.budget(Purpose::Coordination, cap_bytes));
-        QueueRequests { replicas, pull_bytes, anonymous_pull_bytes, request_bytes }
+        QueueRequests { replicas, pull_bytes, anonymous_pull_bytes, wait_bytes, request_bytes }
     }
 
     /// Hands a request to this broker's replica of a partition. The future only waits for the reply.
@@ -52,6 +54,7 @@ impl QueueRequests {
         let budget = match &request.operation {
             Some(Operation::Pull(Pull { presence: None, .. })) => &self.anonymous_pull_bytes,
             Some(Operation::Pull(_)) => &self.pull_bytes,
+            Some(Operation::QueryJobs(_)) => &self.wait_bytes,
             _ => &self.request_bytes,
         };
         let size_bytes = request_bytes(&request, IN_FLIGHT_BYTES_MAX);

@@ -14,11 +14,11 @@ use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
 use crate::isolation::{Isolation, Stagger};
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, LossCause,
+    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, Ending, JobState, LossCause,
     Status, Token, Tokens, Verdict,
 };
 use mq_types::Offset;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// How many characters of the reason for a rejection or a release are kept.
@@ -37,7 +37,8 @@ impl Queue {
         let mut lost = Vec::new();
         for ack in &acks.acks {
             let reason = String::from_iter(ack.reason.chars().take(REASON_CHARS_MAX));
-            let is_lost = |token: &Token| !self.acknowledge_one(*token, ack, &reason, context);
+            let results = BTreeMap::from_iter(ack.results.iter().map(|result| (result.token, result.value.as_slice())));
+            let is_lost = |token: &Token| !self.acknowledge_one(*token, ack, (&reason, results.get(token).copied()), context);
             lost.extend(ack.tokens.iter().copied().filter(is_lost));
         }
         Tokens { tokens: lost }
@@ -48,7 +49,7 @@ impl Queue {
         &mut self,
         token: Token,
         ack: &Ack,
-        reason: &str,
+        (reason, result): (&str, Option<&[u8]>),
         context: &mut TurnContext<'_>,
     ) -> bool {
         let (backlog, offset, verdict) = (context.backlog(self.id), Offset(token.offset), ack.verdict());
@@ -86,7 +87,7 @@ impl Queue {
             {
                 return false;
             }
-            (Verdict::Accept, _) => self.accept(offset, lock, taken.and_then(|taken| taken.known), context),
+            (Verdict::Accept, _) => self.accept(offset, lock, taken.and_then(|taken| taken.known), result, context),
             (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
             // The delivery has ended without failing, or this rejection is repeated after a redrive.
             (Verdict::Reject, None)
@@ -123,6 +124,7 @@ impl Queue {
         offset: Offset,
         lock: Option<Lock>,
         known: Option<Known>,
+        result: Option<&[u8]>,
         context: &mut TurnContext<'_>,
     ) {
         if let Some(lock) = lock {
@@ -132,7 +134,10 @@ impl Queue {
                 self.totals.count_ack(age_ms.max(0).cast_unsigned());
             }
         }
-        self.change(offset, Change::Settle(()), context);
+        if context.state.jobs.get(offset).is_some() {
+            context.results_bytes += result.map_or(0, <[u8]>::len);
+        }
+        self.finish(offset, || Ending::success(result), context);
     }
 
     /// Parks a locked record without counting an attempt.
@@ -327,21 +332,29 @@ impl Queue {
         let (backlog, end) = (context.backlog(self.id), context.offsets.end);
         let existing = offsets.iter().copied().map(Offset).filter(|offset| *offset < end);
         let open = Vec::from_iter(existing.filter_map(|offset| Some((offset, backlog.status(offset)?))));
-        if context.is_full && open.iter().any(|(_, status)| status.is_ready()) {
-            let problem =
-                "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
-            return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
-        }
+        open.iter().try_for_each(|(_, status)| check_cancellable(status, context))?;
         for (offset, _) in &open {
-            if let Some(lock) = self.taken.get(*offset).and_then(TakenRecord::lock) {
-                self.consumers.note_loss(lock, LossCause::Cancelled);
-            }
-            self.change(*offset, Change::Settle(()), context);
+            self.note_cancelled(*offset);
+            self.finish(*offset, || Ending::of(JobState::Cancelled), context);
         }
         for offset in offsets.iter().copied().map(Offset).filter(|offset| *offset < end) {
             self.forget_discard(offset, context);
         }
         Ok(open.len() as u64)
+    }
+
+    /// Cancels a job that is not settled. An earlier command of this entry may be the one that makes its outcome kept.
+    pub(super) fn cancel_job(&mut self, offset: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
+        context.backlog(self.id).status(offset).map_or(Ok(()), |status| check_cancellable(status, context))?;
+        self.note_cancelled(offset);
+        self.change(offset, Change::Finish(Ending::of(JobState::Cancelled)), context);
+        Ok(())
+    }
+
+    fn note_cancelled(&mut self, offset: Offset) {
+        if let Some(lock) = self.taken.get(offset).and_then(TakenRecord::lock) {
+            self.consumers.note_loss(lock, LossCause::Cancelled);
+        }
     }
 
     /// Gives up a record that is not settled.
@@ -445,4 +458,12 @@ impl Queue {
         self.paused_until = context.entry;
         Ok(())
     }
+}
+
+fn check_cancellable(status: &Status, context: &TurnContext<'_>) -> Result<(), Error> {
+    if context.is_full && status.is_ready() {
+        let problem = "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
+        return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
+    }
+    Ok(())
 }

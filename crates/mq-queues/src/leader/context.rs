@@ -17,6 +17,10 @@ const LOCKS_MAX_COUNT: usize = 262_144;
 const SURPLUS_BYTES_MAX: usize = 64 << 20;
 /// How many runs of recalled records a partition keeps. A queue that begins before them has as many runs.
 pub(super) const RECALLED_RUNS_MAX_COUNT: usize = 500_000;
+/// A partition whose jobs take less memory accepts more of them under any memory pressure.
+const RESERVED_JOBS_BYTES: u64 = 128 << 10;
+/// When a client should try again while a partition has no room for jobs, in ms.
+const JOBS_FULL_RETRY_MS: u32 = 1_000;
 /// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
 pub(super) const PREPARATION_MS_MAX: u64 = 1_500;
 
@@ -38,7 +42,9 @@ pub struct Limits {
     pub scanned_max_count: usize,
     /// How much memory a queue may use for the records that wait behind stuck keys.
     pub surplus_bytes_max: usize,
-    /// The refusal of further recalls while a broker is short of memory.
+    /// How much memory the jobs that have ended may take.
+    pub outcomes_bytes_max: u64,
+    /// The refusal of further recalls and jobs while a broker is short of memory.
     pub growth_refusal: Option<api::Error>,
 }
 
@@ -57,8 +63,27 @@ impl Limits {
             locks_max_count: LOCKS_MAX_COUNT,
             scanned_max_count: usize::MAX,
             surplus_bytes_max: SURPLUS_BYTES_MAX,
+            outcomes_bytes_max: state_bytes_max / 2,
             growth_refusal: None,
         }
+    }
+
+    /// Checks that the partition may remember more jobs.
+    ///
+    /// # Errors
+    /// Its jobs have reached their limit, or a broker is short of memory.
+    pub fn check_room_for_jobs(&self, state: &QueueState) -> Result<(), api::Error> {
+        let pending_bytes = state.jobs.size_bytes() - state.jobs.ended_bytes();
+        if pending_bytes < RESERVED_JOBS_BYTES {
+            return Ok(());
+        }
+        if pending_bytes >= self.state_bytes_max {
+            let problem = format!(
+                "the partition's unfinished and dead jobs take {pending_bytes} bytes (limits.queue_state_bytes_max)"
+            );
+            return Err(api::Error::Overloaded { problem, retry_after_ms: JOBS_FULL_RETRY_MS });
+        }
+        self.growth_refusal.clone().map_or(Ok(()), Err)
     }
 }
 
@@ -92,6 +117,8 @@ pub struct PartitionTurn<'a> {
     pub state: &'a QueueState,
     /// From the log start to the last stable offset.
     pub offsets: Range<Offset>,
+    /// The end of the committed records, which an open transaction keeps apart from that of `offsets`.
+    pub high_watermark: Offset,
     /// The records below this offset were restored, and do not expire before this time, in ms since the Unix epoch.
     pub restored: Option<(Offset, i64)>,
     /// The last applied entry.
@@ -118,6 +145,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) term: Term,
     pub(super) state: &'a QueueState,
     pub(super) offsets: Range<Offset>,
+    pub(super) high_watermark: Offset,
     pub(super) restored: Option<(Offset, i64)>,
     pub(super) applied: Index,
     pub(super) entry: Index,
@@ -128,6 +156,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) image: &'a Image,
     pub(super) limits: Limits,
     pub(super) commands: CommandsBuilder,
+    /// The size of the results in `commands`.
+    pub(super) results_bytes: usize,
     pub(super) locks_left: usize,
     /// Whether the backlogs have [`Limits::full_bytes`].
     pub(super) is_full: bool,
@@ -143,6 +173,7 @@ impl<'a> TurnContext<'a> {
             term,
             state: turn.state,
             offsets: turn.offsets,
+            high_watermark: turn.high_watermark,
             restored: turn.restored,
             applied: turn.applied,
             entry: turn.entry,
@@ -153,6 +184,7 @@ impl<'a> TurnContext<'a> {
             image: turn.image,
             limits: turn.limits,
             commands: CommandsBuilder::default(),
+            results_bytes: 0,
             locks_left: 0,
             is_full: false,
             is_overfull: false,

@@ -6,16 +6,22 @@ use super::Leader;
 use super::context::{RECALLED_RUNS_MAX_COUNT, TurnContext};
 use super::taken::TakenRecord;
 use mq_model::api::{Error, invalid};
-use mq_model::queues::{Change, Operation, ProvisionalRollback, Recall, Request, Resolve};
+use mq_model::queues::{Change, Ending, JobState, Operation, ProvisionalRollback, Recall, Request, Resolve};
 use mq_types::{Offset, planted};
 
 /// A partition with fewer runs of recalled records takes more of them under any memory pressure.
 const RESERVED_RECALLS_COUNT: usize = 32;
+/// An entry takes no more acks with results once it has this many bytes of them.
+const ENTRY_RESULTS_BYTES_MAX: usize = 1 << 20;
 
 impl Leader {
-    /// Whether this is a decision that must wait for a commit.
+    /// Whether a request must wait for a commit.
     pub(super) fn postpones(&self, request: &Request, context: &TurnContext<'_>) -> bool {
         match request.operation {
+            Some(Operation::ChangeJob(ref change)) => self.postpones_change(change, context),
+            Some(Operation::Acknowledge(ref acks)) => {
+                context.results_bytes >= ENTRY_RESULTS_BYTES_MAX && acks.acks.iter().any(|ack| !ack.results.is_empty())
+            }
             // The recall on its way may be an earlier attempt of this one, which has come in time.
             Some(Operation::Recall(Recall { offset, .. })) => {
                 self.opening.is_some() || self.recalling.contains_key(&Offset(offset))
@@ -73,7 +79,7 @@ impl Leader {
         // Taken in each queue, since the record may become due before the recall is committed.
         for queue in self.queues.values_mut() {
             if context.backlog(queue.id).status(offset).is_some() {
-                queue.change(offset, Change::Settle(()), context);
+                queue.finish(offset, || Ending::of(JobState::Cancelled), context);
             }
         }
         context.commands.add(0, Change::Recall(()), offset.alone());

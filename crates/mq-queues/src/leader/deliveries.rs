@@ -158,6 +158,9 @@ fn next_to_deliver(queue: &mut Queue, later: &mut Later, context: &mut TurnConte
     while context.locks_left > 0 && !queue.is_at_lock_limit() && queue.allowed_count(context) > 0 {
         let is_allowed = |known: &Known| takes_new || is_spared_when_full(known);
         let head = queue.lookahead.head(readable_end(queue, context), is_allowed)?;
+        if queue.replaced.contains_key(&head.offset) {
+            return None;
+        }
         if let Some(cause) = queue.missed_death(&head, later, Moment::now(context)) {
             queue.dead_letter(head.offset, cause, "", context);
         } else {

@@ -322,6 +322,7 @@ impl Queue {
             || !self.handover.unidentified.is_empty()
             || (self.lookahead.has_surplus_due() && self.scan_pause.is_none())
             || self.taken.returning_count > 0
+            || !self.replaced.is_empty()
             || self.awaits_counting(pull.arrival_end, context)
             || (context.backlog(self.id).delivery_bound < self.proposed_bound
                 && self.lookahead.known_count > 0)

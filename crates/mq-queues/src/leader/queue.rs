@@ -11,6 +11,7 @@ use super::key_order::KeyOrder;
 use super::key_rates::KeyRates;
 use super::lender::Lender;
 use super::lookahead::{Known, Lookahead};
+use super::outcomes::Forgetting;
 use super::parked::Parked;
 use super::permits::Permits;
 use super::retries::Retries;
@@ -24,10 +25,10 @@ use crate::ttl::TtlRecorder;
 use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, LossCause, Status, Totals};
+use mq_model::queues::{Cause, Change, Death, Deferral, Ending, LEASE_MS, LossCause, Progress, Status, Totals};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
@@ -55,8 +56,14 @@ pub(super) struct Queue {
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
     pub(super) keeper: LockKeeper,
-    /// Taken records that a command changes without settling them, by the entry of the command.
-    changing: VecDeque<(Index, Offset)>,
+    /// Taken records that a command changes without settling them, by the entry of the command, and whether what a scan
+    /// has told of them still holds.
+    changing: VecDeque<(Index, Offset, bool)>,
+    /// The jobs that an entry on its way replaces, each with that entry. They are not delivered.
+    pub(super) replaced: BTreeMap<Offset, Index>,
+    /// What workers have last reported of taken records.
+    pub(super) progress: BTreeMap<Offset, Progress>,
+    pub(super) forgetting: Forgetting,
     pub(super) parked: Parked,
     /// The records that wait to be copied to their topic. The backlog may have millions of parked runs between them.
     pub(super) committed: RangeSet<Offset>,
@@ -136,6 +143,9 @@ impl Queue {
             taken: TakenRecords::default(),
             keeper: LockKeeper::default(),
             changing: VecDeque::new(),
+            replaced: BTreeMap::new(),
+            progress: BTreeMap::new(),
+            forgetting: Forgetting::default(),
             parked: Parked::default(),
             committed: RangeSet::new(),
             sorting: VecDeque::new(),
@@ -195,6 +205,7 @@ impl Queue {
 
         // A queue may be paused often, and that changes nothing that scans have told.
         self.config.throttle = listed.config.throttle;
+        self.config.outcome_ttl_ms = listed.config.outcome_ttl_ms;
         let has_new_key_rate = self.config.key_limits.rate != listed.config.key_limits.rate;
         let has_new_filter = self.filter.follow(listed);
         if std::mem::replace(&mut self.config, listed.config) != listed.config || has_new_filter {
@@ -232,6 +243,7 @@ impl Queue {
     /// The backlog was replaced, and all locks have ended.
     pub(super) fn restarted(&mut self, backlog: &QueueBacklog) {
         self.taken.free(ALL, |_, _| {});
+        self.progress.clear();
         self.rebuild(backlog);
     }
 
@@ -269,6 +281,7 @@ impl Queue {
     /// An entry was applied, with these consequences for the backlog.
     pub(super) fn applied(&mut self, backlog: &QueueBacklog, index: Index, transitions: &[Transition]) {
         self.ttl.applied(index);
+        self.replaced.retain(|_, entry| index < *entry);
         for Transition { offsets, from, to } in transitions {
             let is_woken =
                 from.due_ms.is_some() && !from.is_committed && to.as_ref().is_some_and(Status::is_ready);
@@ -304,10 +317,10 @@ impl Queue {
         if transitions.iter().any(comes_back) {
             self.credit.note_old_records();
         }
-        while let Some((entry, offset)) = self.changing.pop_front_if(|(entry, _)| *entry <= index) {
+        while let Some((entry, offset, keeps_facts)) = self.changing.pop_front_if(|(entry, ..)| *entry <= index) {
             let hold = self.taken.get(offset).map(|taken| taken.hold);
             if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {
-                self.put_back(offset, backlog, true);
+                self.put_back(offset, backlog, keeps_facts);
             }
         }
         while self.sorting.pop_front_if(|(entry, _)| *entry <= index).is_some() {}
@@ -327,6 +340,9 @@ impl Queue {
     }
 
     fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(&TakenRecord)) {
+        if !self.progress.is_empty() {
+            self.progress.extract_if(offsets.clone(), |_, _| true).for_each(drop);
+        }
         let keys = &mut self.lookahead.keys;
         self.taken.free(offsets, |offset, record| {
             if let Some((keys, known)) = keys.as_mut().zip(record.known) {
@@ -396,8 +412,8 @@ impl Queue {
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
             self.last_return = context.entry;
         }
-        if change != Change::Settle(()) {
-            self.changing.push_back((context.entry, offset));
+        if !matches!(change, Change::Settle(()) | Change::Finish(_)) {
+            self.changing.push_back((context.entry, offset, true));
         } else if mq_types::planted!("key_freed_when_the_ack_arrives")
             && let Some((known, keys)) =
                 self.taken.known_mut(offset).and_then(Option::take).zip(self.lookahead.keys.as_mut())
@@ -405,6 +421,20 @@ impl Queue {
             keys.remove_taken(known.key, offset);
         }
         context.commands.add(self.id, change, offset.alone());
+    }
+
+    /// Settles a record. `ending` is logged only for a job whose outcome is kept.
+    pub(super) fn finish(&mut self, offset: Offset, ending: impl FnOnce() -> Ending, context: &mut TurnContext<'_>) {
+        let is_kept = context.state.jobs.get(offset).is_some();
+        self.change(offset, if is_kept { Change::Finish(ending()) } else { Change::Settle(()) }, context);
+    }
+
+    /// Makes a record that is ready or parked unread, once the commands of this turn are applied.
+    pub(super) fn scan_again(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
+        let outcome = Outcome::ParkedOrDead { ends_delivery: false };
+        self.hold(offset, Hold::Changing { entry: context.entry, outcome }, context);
+        self.changing.push_back((context.entry, offset, false));
+        context.commands.add(self.id, Change::Wake(i64::MAX), offset.alone());
     }
 
     /// Parks a record without a delivery.

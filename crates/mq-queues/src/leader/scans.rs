@@ -6,7 +6,7 @@ use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
 use super::queue::{Queue, ScanPause};
 use crate::ttl::longer_ttl_ms;
 use crate::{RecordInfo, Scan, Scanned};
-use mq_model::queues::{Acknowledge, Change, Status, Verdict};
+use mq_model::queues::{Ending, JobState, Acknowledge, Change, Status, Verdict};
 use mq_types::{Offset, planted};
 use std::ops::Range;
 use std::sync::Arc;
@@ -237,6 +237,8 @@ impl Queue {
             let has_taken = self.taken.overlaps(offsets.clone());
             for info in &records[position(offsets.start)..position(offsets.end)] {
                 let offset = scan.offset_at(info.location);
+                let due_ms = context.state.jobs.due_ms(offset).filter(|_| !planted!("reschedule_ignored"));
+                let info = &RecordInfo { due_ms: due_ms.or(info.due_ms), ..*info };
                 self.skip(placed.end..offset, context);
                 placed.end = offset;
                 if is_filtered(info, context) && !self.may_filter() {
@@ -410,7 +412,7 @@ impl Queue {
             return self.filter.set_aside(offset, key, count_max, &mut self.lookahead).map(|()| true);
         }
         // Taken, since a change of the configs makes the leader read all other ready records again.
-        self.change(offset, Change::Settle(()), context);
+        self.finish(offset, || Ending::of(JobState::Filtered), context);
         self.totals.filtered += 1;
         Ok(true)
     }

@@ -78,7 +78,7 @@ pub(super) enum Outcome {
 impl Outcome {
     pub(super) fn of(change: &Change) -> Outcome {
         match *change {
-            Change::Settle(()) | Change::Discard(_) => Outcome::Settled,
+            Change::Settle(()) | Change::Finish(_) | Change::Discard(_) => Outcome::Settled,
             Change::SetPriority(_) => Outcome::Ready { ends_delivery: false },
             Change::Defer(Deferral { due_ms: None, was_delivered, .. }) => {
                 Outcome::Ready { ends_delivery: was_delivered }

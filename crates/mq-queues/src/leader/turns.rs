@@ -2,7 +2,7 @@
 
 use super::context::TurnContext;
 use super::queue::Queue;
-use super::{leases, parked};
+use super::{leases, outcomes, parked};
 use mq_model::Alarm;
 use mq_model::invariants::Check;
 use mq_model::queues::Change;
@@ -36,6 +36,7 @@ pub(super) fn alarm(queue: &Queue) -> Alarm {
         monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
         wall_ms: expiries
             .chain(queue.parked.next_due_ms())
+            .chain(queue.forgetting.due_ms)
             .chain([queue.handover.cleanup_ms])
             .min()
             .unwrap_or(i64::MAX),
@@ -81,6 +82,7 @@ pub(super) fn run(queue: &mut Queue, context: &mut TurnContext<'_>) {
     queue.admit_woken(context);
     queue.expire_and_drop_head(context);
     queue.scan_ahead(context);
+    outcomes::forget_old(queue, context);
     queue.keeper.log(queue.id, &queue.taken, &queue.consumers, context);
     context.backlog(queue.id).assert_counts(Check::ALWAYS);
     queue.assert_counts(Check::ALWAYS);

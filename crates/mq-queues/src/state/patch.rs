@@ -4,6 +4,7 @@
 //! little changes, so logging all of it would fill the disk.
 
 use super::QueueState;
+use crate::backlog::ALL;
 use mq_types::{Index, Offset, Term};
 use rangemap::RangeMap;
 
@@ -37,6 +38,8 @@ impl QueueState {
         self.copies.extend(added.copies);
         removed.recalled.into_iter().for_each(|run| self.recalled.remove(run));
         self.recalled.extend(added.recalled);
+        removed.jobs.within(ALL).for_each(|offset| self.jobs.remove(offset));
+        added.jobs.stored(ALL).for_each(|job| self.jobs.insert(job));
     }
 
     /// These queues with only the runs that `other` does not have in exactly the same form.
@@ -44,7 +47,10 @@ impl QueueState {
         let backlogs =
             self.backlogs.iter().map(|(queue, it)| (*queue, it.without(other.backlogs.get(queue))));
         let recalled = self.recalled.iter().filter(|run| other.recalled.get(&run.start) != Some(*run));
+        let jobs =
+            self.jobs.stored(ALL).filter(|job| other.jobs.stored(Offset(job.offset).alone()).next().as_ref() != Some(job));
         QueueState {
+            jobs: jobs.collect(),
             backlogs: backlogs.collect(),
             copies: distinct_runs(&self.copies, &other.copies),
             recalled: recalled.cloned().collect(),
@@ -67,13 +73,13 @@ fn decoded(bytes: &[u8]) -> QueueState {
 mod tests {
     use super::*;
     use crate::backlog::QueueBacklog;
-    use mq_model::queues::Status;
+    use mq_model::queues::{Status, StoredJob};
 
     fn parked(due_ms: i64) -> Status {
         Status { due_ms: Some(due_ms), ..Status::default() }
     }
 
-    /// Each digit of the number in base 3 chooses what one offset is in queues, copies and recalls.
+    /// Each digit of the number in base 3 chooses what one offset is in queues, copies, recalls and jobs.
     fn state(number: u64) -> QueueState {
         let mut state = QueueState::default();
         for at in 0..4 {
@@ -84,6 +90,7 @@ mod tests {
                 backlog.delivery_bound = Offset(number);
                 state.copies.insert(offset.alone(), digit);
                 state.recalled.insert(offset.alone());
+                state.jobs.insert(StoredJob { offset: offset.0, call: digit, ..StoredJob::default() });
             }
         }
         state

@@ -68,6 +68,8 @@ pub struct CallKeys {
     pub keys: Vec<CallKey>,
     /// The number of partitions by which the records were routed; 0: their callers have named the partition.
     pub partition_count: u32,
+    /// Not empty: the records are jobs with names, and have no `keys`. The bytes are those of the message `NewJobs`.
+    pub jobs: Vec<u8>,
 }
 
 impl CallKeys {

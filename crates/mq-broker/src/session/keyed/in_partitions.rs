@@ -234,7 +234,7 @@ impl Together {
                 if !is_lookup {
                     let records = part.records().iter().map(|record| &call.records[*record as usize]);
                     let push =
-                        |record: &&SentRecord| push_within(&mut request.records, record, now_ms, max_bytes);
+                        |record: &&SentRecord| record.push_within(&mut request.records, now_ms, max_bytes);
                     key.record_count = records.take_while(push).count() as u32;
                     request.partition_count = request.partition_count.max(part.partition_count);
                 }
@@ -269,7 +269,7 @@ impl Together {
             expected_next_offset: None,
             timeout: self.deadline.saturating_duration_since(Instant::now()),
         };
-        let call_keys = Some(Arc::new(CallKeys { keys, partition_count: request.partition_count }));
+        let call_keys = Some(Arc::new(CallKeys { keys, partition_count: request.partition_count, jobs: Vec::new() }));
         let queued =
             queue_batch(node, caller, produce, WhenFull::Refuse, Extras { confirmed: None, call_keys });
         queued.await?.uncounted_outcome().await?.base_offset.map(Reply::Stored).ok_or(Error::WRONG_REPLY)
@@ -325,11 +325,4 @@ impl Together {
         let problem = "the topic has got more partitions, and this broker is about to learn that".to_owned();
         Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS })
     }
-}
-
-/// Adds a record unless the batch is full. A first record that is too large is left for the leader to refuse.
-fn push_within(batch: &mut BatchBuilder, record: &SentRecord, now_ms: i64, max_bytes: usize) -> bool {
-    record.with_fields(now_ms, |fields| {
-        (batch.is_empty() || batch.size_bytes_with(fields) <= max_bytes) && batch.push(fields).is_ok()
-    })
 }

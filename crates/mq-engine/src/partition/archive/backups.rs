@@ -158,6 +158,10 @@ impl Archive {
                 end_offset: it.end_offset.0,
             });
             hold.saved.left_out = open.chain(aborted).collect();
+            // The queues were saved earlier, and the records since then must keep their names.
+            let mut queues = Vec::from(std::mem::take(&mut hold.saved.queues));
+            log.queues.encode_jobs(Offset(hold.saved.noted_end), &mut queues);
+            hold.saved.queues = queues.into();
             hold.saved.ticks = log.ticks.for_backup();
             hold.saved.cut = Some(CutAt { term: term.0, end_offset, last_stable: log.last_stable.0 });
         }

@@ -48,7 +48,7 @@ fn push_seal(mut seal: Seal, log: &LocalLog<'_>, builder: &mut EntryBuilder) -> 
     // With an entry in flight, the leader does not know the state to which the seal will be applied.
     let knows_state = log.queues.is_complete() && log.queues.index().next() == builder.next_index();
     if seal.step > 0 && knows_state {
-        shorten(&mut seal, log.queues, offset);
+        shorten(&mut seal, log.queues, offset, builder.last_appended_at_ms());
     }
     push_log_start(offset, builder);
     push_change(Change::Seal(seal), builder);
@@ -56,9 +56,9 @@ fn push_seal(mut seal: Seal, log: &LocalLog<'_>, builder: &mut EntryBuilder) -> 
 }
 
 /// Leaves out the queue state that the partition will still have after its trim to `log_start`, if that saves bytes.
-fn shorten(seal: &mut Seal, queues: &QueueState, log_start: Offset) {
+fn shorten(seal: &mut Seal, queues: &QueueState, log_start: Offset, at_ms: i64) {
     let mut trimmed = queues.clone();
-    trimmed.trim(log_start, &mut Default::default());
+    trimmed.trim(log_start, at_ms, &mut Default::default());
     let QueuePatch { removed, added } = trimmed.patch_to(&seal.queues);
     if removed.len() + added.len() < seal.queues.len() {
         seal.queues = added.into();

@@ -6,7 +6,7 @@ use mq_model::pressure::{Pressure, StateBytes, StateKind, StateLimits};
 
 impl Queue {
     /// A queue whose fair share of any state is the least that a partition gets.
-    fn on_small_broker(configs: &[(&str, &str)]) -> Queue {
+    pub(super) fn on_small_broker(configs: &[(&str, &str)]) -> Queue {
         let state_limits = StateLimits { bytes: StateBytes::default(), total_bytes: 0 };
         let options = mq_engine::Options { state_limits, ..shell::options(1, 1) };
         let mut broker = Broker::start(options, vec![Disk::default()]);
@@ -17,7 +17,7 @@ impl Queue {
         queue
     }
 
-    fn press(&mut self, pressure: Pressure) {
+    pub(super) fn press(&mut self, pressure: Pressure) {
         self.broker.shards[0].inputs.push(Input::Memory(pressure));
         self.broker.settle();
     }

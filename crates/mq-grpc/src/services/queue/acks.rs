@@ -4,7 +4,7 @@ use crate::services::group::messages::not_negative;
 use crate::status::{item_error, rejected};
 use mq_broker::LockOrigin;
 use mq_broker::api::{Error, invalid};
-use mq_broker::queues::{Ack, Token, Verdict};
+use mq_broker::queues::{Ack, JobResult, RESULT_BYTES_MAX, Token, Verdict};
 use mq_broker::{BrokerSession, QueuePartition, TopicPartition};
 use mq_proto::v1;
 use std::collections::BTreeMap;
@@ -17,6 +17,8 @@ const REASON_CHARS_MAX: usize = 200;
 const TOKEN_HELD_BYTES: usize = 128;
 /// The memory of an ack besides its tokens, or of its failure, in bytes.
 const ACK_HELD_BYTES: usize = 2 << 10;
+/// A job's result is held by its consumer, by the request to the leader, and by the entry.
+const RESULT_COPIES_COUNT: usize = 3;
 
 /// The acks of a request by partition, in their order.
 #[derive(Default)]
@@ -39,13 +41,17 @@ impl Acks {
 
         // All acks are checked first, so that a request that is refused has done nothing.
         let checked = given.iter().map(check).collect::<Result<Vec<_>, Error>>()?;
-        for (action, tokens) in checked {
+        for ((action, tokens), v1::Ack { result, .. }) in checked.into_iter().zip(given) {
             for (origin, token) in tokens {
                 let acks = self.0.entry(origin).or_default();
-                match acks.last_mut().filter(|last| has_same_action(last, &action)) {
-                    Some(last) => last.tokens.push(token),
-                    None => acks.push(Ack { tokens: vec![token], ..action.clone() }),
+                if !acks.last().is_some_and(|last| has_same_action(last, &action)) {
+                    acks.push(action.clone());
                 }
+                let last = acks.last_mut().expect("there is an ack with this action");
+                last.tokens.push(token);
+                // One byte more tells the leader that the result is too large.
+                let value = result.as_ref().map(|value| value[..value.len().min(RESULT_BYTES_MAX + 1)].to_vec());
+                last.results.extend(value.map(|value| JobResult { token, value }));
             }
         }
         Ok(())
@@ -53,7 +59,10 @@ impl Acks {
 
     /// The memory that the acks take until their result is sent, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
-        self.0.values().flatten().map(|ack| ACK_HELD_BYTES + ack.tokens.len() * TOKEN_HELD_BYTES).sum()
+        let held_bytes = |ack: &Ack| {
+            ACK_HELD_BYTES + (ack.tokens.len() + ack.results.len()) * TOKEN_HELD_BYTES + ack.results_bytes() * RESULT_COPIES_COUNT
+        };
+        self.0.values().flatten().map(held_bytes).sum()
     }
 }
 
@@ -67,6 +76,9 @@ fn check(ack: &v1::Ack) -> Result<(Ack, Vec<(LockOrigin, Token)>), Error> {
     }
     if ack.postpone_ms != 0 && verdict != Verdict::Postpone {
         return Err(invalid("postpone_ms", "only POSTPONE takes it; RELEASE and RENEW take delay_ms"));
+    }
+    if ack.result.is_some() && (verdict != Verdict::Accept || ack.lock_tokens.len() != 1) {
+        return Err(invalid("result", "only ACCEPT with one lock token takes it"));
     }
 
     let action = Ack {
@@ -100,7 +112,7 @@ fn verdict(action: i32) -> Result<Verdict, Error> {
 }
 
 /// The partition that a lock token of this group comes from.
-pub(super) fn resolve(
+pub(in crate::services) fn resolve(
     broker: &BrokerSession,
     group: &str,
     origin: LockOrigin,

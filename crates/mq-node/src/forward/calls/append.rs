@@ -48,6 +48,7 @@ impl Codec<call::Produce> for Append {
             waives_default_size_limit: self.provenance.waives_default_size_limit,
             offer: self.provenance.offer.map(encode_offer).unwrap_or_default(),
             call_keys: self.call_keys.as_ref().map(|it| CallKey::encode_all(&it.keys)).unwrap_or_default(),
+            jobs: self.call_keys.as_ref().map(|it| it.jobs.clone()).unwrap_or_default(),
             partition_count: self.call_keys.map_or(0, |it| it.partition_count),
         }
     }
@@ -56,9 +57,9 @@ impl Codec<call::Produce> for Append {
         let [batch] = attached.batches.try_into().ok()?;
         let confirmed_after = message.confirmed_after.map(Offset);
         let keys = Vec::from_iter(CallKey::decode_all(&message.call_keys)?);
-        let partition_count = message.partition_count;
+        let (partition_count, jobs) = (message.partition_count, message.jobs.clone());
         Some(Append {
-            call_keys: (!keys.is_empty()).then(|| Arc::new(CallKeys { keys, partition_count })),
+            call_keys: (!keys.is_empty() || !jobs.is_empty()).then(|| Arc::new(CallKeys { keys, partition_count, jobs })),
             partition: attached.partition?,
             batch,
             acks: decode_acks(message.acks())?,

@@ -27,7 +27,7 @@ impl Request for Queue {
     }
 
     fn window(&self) -> Window {
-        if self.request.is_pull() {
+        if self.request.is_poll() {
             Window::Poll
         } else {
             Window::GroupChange(request_bytes(&self.request, u32::MAX))
@@ -40,7 +40,7 @@ impl Request for Queue {
 
     fn wait_for_replaced(&self) -> Option<(Duration, &'static str)> {
         self.request
-            .is_pull()
+            .is_poll()
             .then_some((Duration::ZERO, "the leader was replaced before it answered a pull"))
     }
 

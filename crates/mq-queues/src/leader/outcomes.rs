@@ -1,0 +1,42 @@
+//! Makes a queue forget the outcomes of jobs: when they are older than `outcome.ttl.ms`, or earlier if they take too much memory.
+
+use super::context::TurnContext;
+use super::queue::Queue;
+use mq_model::queues::Change;
+use mq_types::Index;
+
+/// About how many outcomes one command removes at most.
+const FORGOTTEN_MAX_COUNT: usize = 16_384;
+/// Outcomes are removed when the oldest has outlasted its time by that time divided by this, or in steps of this part of all.
+const STEP_DIVISOR: u8 = 16;
+
+/// When a queue forgets outcomes.
+#[derive(Default)]
+pub(super) struct Forgetting {
+    /// The entry with the last command.
+    entry: Index,
+    /// When the next command is due, in ms since the Unix epoch.
+    pub(super) due_ms: Option<i64>,
+}
+
+pub(super) fn forget_old(queue: &mut Queue, context: &mut TurnContext<'_>) {
+    let jobs = &context.state.jobs;
+    let ttl_ms = queue.config.outcome_ttl_ms;
+    let times_ms = || jobs.ended_in(queue.id).map(|(at_ms, _)| at_ms);
+    let due_ms = times_ms().next().map(|oldest_ms| oldest_ms.saturating_add(ttl_ms + ttl_ms / i64::from(STEP_DIVISOR)));
+    let is_idle = context.applied >= queue.forgetting.entry;
+    queue.forgetting.due_ms = due_ms.filter(|_| is_idle);
+    let Some(due_ms) = queue.forgetting.due_ms else { return };
+
+    let expired_ms = context.believed_wall_ms.filter(|now_ms| *now_ms >= due_ms).map(|now_ms| now_ms - ttl_ms);
+    let expired = times_ms().take(FORGOTTEN_MAX_COUNT).take_while(|at_ms| Some(*at_ms) <= expired_ms);
+    let surplus_count = match jobs.ended_bytes() > context.limits.outcomes_bytes_max {
+        true => jobs.outcomes_count().div_ceil(usize::from(STEP_DIVISOR) * context.state.queues_count()),
+        false => 0,
+    };
+    let surplus = times_ms().take(surplus_count.min(FORGOTTEN_MAX_COUNT));
+    if let Some(until_ms) = expired.chain(surplus).max() {
+        context.commands.add_for_queue(queue.id, Change::ForgetOutcomes(until_ms));
+        queue.forgetting = Forgetting { entry: context.entry, due_ms: None };
+    }
+}
