@@ -225,3 +225,49 @@ test("a certificate must cover the broker's IP address", async (context) => {
   await once(relay.listen(0, "127.0.0.2"), "listening");
   await assert.rejects(describeAt(`127.0.0.2:${relay.address().port}`), /not valid for 127\.0\.0\.2/);
 });
+
+const passingHook = { hooks: { handle: async (_, next) => void (await next()) } };
+for (const [kind, options] of Object.entries({ "without hooks": {}, "with a hook": passingHook })) {
+  withClient(
+    `a handler's value is its result ${kind}, and one that cannot be encoded is dropped`,
+    async (client) => {
+      const topic = `results-${kind.replaceAll(" ", "-")}`;
+      const queue = await fill(topic, []);
+      await client.createQueue(topic, topic);
+      const values = { text: "é", bytes: Uint8Array.of(104, 105), promised: Promise.resolve("later"), object: {}, nothing: null };
+      const ids = Object.keys(values);
+      const working = workFor(client, queue, ids.length, (job) => values[job.id]);
+
+      const results = await Promise.all(ids.map((id) => client.call(topic, EMPTY, { id })));
+      assert.equal(results.map(String).join(), "é,hi,later,null,null");
+      await working;
+    },
+    options,
+  );
+}
+
+withClient("results that exceed a message together all arrive", async (client) => {
+  const queue = await fill("large-results", []);
+  await client.createQueue(queue.group, queue.topics);
+  const jobs = await Promise.all(Array.from({ length: 300 }, (_, id) => client.enqueue(queue.topics, EMPTY, { id: `${id}` })));
+  const resultOf = ({ id }) => Buffer.alloc(65_536, id);
+
+  await workFor(client, { ...queue, concurrency: jobs.length }, jobs.length, resultOf);
+  for (const job of jobs) assert.ok(resultOf(job).equals(await job.result()));
+});
+
+withClient("a job without an ID is found by its position", async (client) => {
+  const { group, topics: topic } = await fill("positions", []);
+  await client.createQueue(group, topic);
+  const first = await client.enqueue(topic, EMPTY, { idempotencyKey: "k" });
+  const repeat = await client.enqueue(topic, EMPTY, { idempotencyKey: "k" });
+  assert.deepEqual([first.offset, repeat.offset], [0n, 0n]);
+
+  const job = client.job(topic, { partition: 0, offset: 0n });
+  const at = new Date(Date.now() + 3_600_000);
+  await job.reschedule({ at });
+  const { state, dueAt } = await job.status();
+  assert.equal(state, "delayed");
+  assert.ok(Math.abs(dueAt - at) <= 1_000);
+  assert.throws(() => client.job(topic, { partition: 0, offset: 0 }), TypeError);
+});

@@ -9,12 +9,23 @@ import os
 import queue
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 
-from mq_client import Client, DeadLetter, Error, HandlerError, Retry, Skip, Stop
+from mq_client import (
+    Client,
+    DeadLetter,
+    Error,
+    HandlerError,
+    JobFailed,
+    Retry,
+    Skip,
+    Stop,
+)
 from mq_client.testing import Broker
 
 AMBIENT = contextvars.ContextVar("ambient", default="unset")
+HANDLER_STEPS = ("signal", "extend", "id", "progress")
 
 
 def tracing_hooks():
@@ -36,6 +47,17 @@ def byte_values():
     return [bytes(middle), bytearray(middle), *views, array.array("B", middle), io.BytesIO(middle), mapped, characters]
 
 
+def result_text(result):
+    return "none" if result is None else f"={result.decode()}"
+
+
+def status_text(status):
+    offset = -1 if status.offset is None else status.offset
+    due_at = round(status.due_at.timestamp() * 1000) if status.due_at else 0
+    fields = [status.state.name, offset, status.attempt or 0, status.worker, status.progress, due_at]
+    return "|".join("" if it is None else str(it) for it in [*fields, result_text(status.result), status.error])
+
+
 def in_thread(work):
     threading.Thread(target=contextvars.copy_context().run, args=[work], daemon=True).start()
 
@@ -51,6 +73,7 @@ class Remote:
         self.other_producer = Client(**options).producer(delivery_timeout=120)
         self.stops = []
         self.brokers = []
+        self.latest_job = None
 
     @contextmanager
     def connect(self, *greeting):
@@ -70,12 +93,21 @@ class Remote:
                     raise ValueError(rest)
                 if step == "postpone":
                     job.postpone(int(rest) / 1000)
-                    return
+                    return None
+                if step == "return":
+                    word, count = rest.split()
+                    return word * int(count)
 
                 try:
-                    reply = getattr(self, step)(*([job] if step in ("signal", "extend") else []), *rest.split())
+                    reply = getattr(self, step)(*([job] if step in HANDLER_STEPS else []), *rest.split())
+                except JobFailed as error:
+                    reply = f"failed JOB_FAILED {status_text(error.status)}"
                 except Error as error:
                     reply = f"failed {error.reason}"
+                except TimeoutError:
+                    reply = "failed TIMEOUT"
+                except ValueError:
+                    reply = "failed INVALID_REQUEST"
                 write(reply or "ok")
 
     def caller(self):
@@ -148,7 +180,7 @@ class Remote:
 
     def work(self, topic, concurrency, hold_ms, stop_ms):
         def handle(job):
-            self.obey("job", topic, job.record.value.decode(), job.attempt, *job.fencing_token, job=job)
+            return self.obey("job", topic, job.record.value.decode(), job.attempt, *job.fencing_token, job=job)
 
         worker = self.client.work(topic, topic, hold_max=int(hold_ms) / 1000 or None)
         self.stops.append(lambda: worker.stop(int(stop_ms) / 1000 or None))
@@ -198,6 +230,51 @@ class Remote:
 
     def extend(self, job, ms):
         job.extend(int(ms) / 1000)
+
+    def id(self, job):
+        return job.id or "-"
+
+    def progress(self, job, text):
+        job.progress(text)
+
+    def enqueue(self, topic, id, value, delay_ms, replace=None):
+        delay = int(delay_ms) / 1000 or None
+        job = self.client.enqueue(topic, value, id=None if id == "-" else id, delay=delay, replace=replace is not None)
+        self.latest_job = job
+        return f"{job.partition} {job.offset} {str(job.existed).lower()}"
+
+    def handle_of(self, topic, name, group=None):
+        return self.latest_job if name == "^" else self.client.job(topic, name, group=group)
+
+    def status(self, topic, name, group=None):
+        return status_text(self.handle_of(topic, name, group).status())
+
+    def wait(self, topic, name, timeout_ms):
+        return status_text(self.handle_of(topic, name).wait(int(timeout_ms) / 1000))
+
+    def result(self, topic, name, timeout_ms):
+        return result_text(self.handle_of(topic, name).result(int(timeout_ms) / 1000))
+
+    def call(self, topic, value, timeout_ms):
+        return result_text(self.client.call(topic, value, timeout=int(timeout_ms) / 1000))
+
+    def calls(self, topic, count):
+        def is_echoed(number):
+            return self.client.call(topic, str(number), timeout=60) == str(number).encode()
+
+        with ThreadPoolExecutor(int(count)) as pool:
+            return str(sum(pool.map(is_echoed, range(int(count)))))
+
+    def cancel(self, topic, name):
+        return str(self.handle_of(topic, name).cancel()).lower()
+
+    def reschedule(self, topic, name, delay_ms):
+        self.handle_of(topic, name).reschedule(delay=int(delay_ms) / 1000)
+
+    def echo(self, topic):
+        worker = self.client.work(topic, topic)
+        self.stops.append(worker.stop)
+        self.start(topic, lambda: worker.run(lambda job: job.record.value, concurrency=4))
 
 
 def read_line(lines):

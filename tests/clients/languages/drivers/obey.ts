@@ -4,7 +4,18 @@ import { once } from "node:events";
 import { createRequire } from "node:module";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
-import { Client, type ErrorHandler, type Job, MqError, Postpone, type ReceivedRecord, RecordError } from "mq-client";
+import {
+  Client,
+  type ErrorHandler,
+  type Job,
+  JobFailed,
+  type JobHandle,
+  type JobStatus,
+  MqError,
+  Postpone,
+  type ReceivedRecord,
+  RecordError,
+} from "mq-client";
 import { Broker } from "mq-client/testing";
 
 // OpenTelemetry is installed after this file is compiled.
@@ -14,6 +25,7 @@ const stopping = new AbortController();
 let scenarioAddress: string;
 let client: Client;
 let otherClient: Client;
+let latestJob: JobHandle;
 
 export async function obeyScenario(address: string): Promise<never> {
   scenarioAddress = address;
@@ -34,24 +46,38 @@ function greet(greeting: string) {
   return { socket, lines };
 }
 
-async function obey(greeting: string, job?: Job): Promise<void> {
+async function obey(greeting: string, job?: Job): Promise<string | undefined> {
   const { socket, lines } = greet(greeting);
   try {
     for await (const line of lines) {
       const [step, ...words] = line.split(" ");
       if (step === "fail") throw new Error(words.join(" "));
       if (step === "postpone") throw new Postpone(Number(words[0]));
+      if (step === "return") return words[0].repeat(Number(words[1]));
 
-      const reply = await steps[step](words, job as Job).catch((error) => {
-        if (!(error instanceof MqError)) throw error;
-        return `failed ${error.reason}`;
-      });
+      const reply = await steps[step](words, job as Job).catch((error) => `failed ${failureText(error)}`);
       socket.write(`${reply ?? "ok"}\n`);
     }
   } finally {
     socket.end();
   }
 }
+
+function failureText(error: unknown): string {
+  if (error instanceof JobFailed) return `JOB_FAILED ${statusText(error.status)}`;
+  if (error instanceof MqError) return error.reason;
+  if (error instanceof DOMException && error.name === "TimeoutError") return "TIMEOUT";
+  if (error instanceof TypeError || error instanceof RangeError) return "INVALID_REQUEST";
+  throw error;
+}
+
+const resultText = (result: Buffer | null) => (result === null ? "none" : `=${result}`);
+
+function statusText({ state, offset = -1n, attempt = 0, worker, progress, dueAt, result, error }: JobStatus): string {
+  return [state.toUpperCase(), offset, attempt, worker, progress, dueAt?.getTime() ?? 0, resultText(result), error].join("|");
+}
+
+const handleOf = (topic: string, name: string, group?: string) => (name === "^" ? latestJob : client.job(topic, name, { group }));
 
 const askScenario: ErrorHandler = async ({ topic, value }, error, failureCount) => {
   const { socket, lines } = greet(`failure ${topic} ${value} ${failureCount} ${error}`);
@@ -137,6 +163,31 @@ const steps: Record<string, (words: string[], job: Job) => Promise<unknown>> = {
     return signal.reason.kind;
   },
 
+  async enqueue([topic, id, value, delayMs, replace]) {
+    const options = { id: id === "-" ? undefined : id, delayMs: Number(delayMs) || undefined, replace: replace !== undefined };
+    latestJob = await client.enqueue(topic, { value }, options);
+    return `${latestJob.partition} ${latestJob.offset} ${latestJob.existed}`;
+  },
+
+  async calls([topic, count]) {
+    const values = Array.from({ length: Number(count) }, (_, index) => String(index));
+    const results = await Promise.all(values.map((value) => client.call(topic, { value }, { timeoutMs: 60_000 })));
+    return results.filter((result, index) => String(result) === values[index]).length;
+  },
+
+  async echo([topic]) {
+    const run = client.work({ ...subscription(topic), concurrency: 4 }, (job) => job.value);
+    reportEnd(topic, run);
+  },
+
+  status: async ([topic, name, group]) => statusText(await handleOf(topic, name, group).status()),
+  wait: async ([topic, name, ms]) => statusText(await handleOf(topic, name).wait({ timeoutMs: Number(ms) })),
+  result: async ([topic, name, ms]) => resultText(await handleOf(topic, name).result({ timeoutMs: Number(ms) })),
+  call: async ([topic, value, ms]) => resultText(await client.call(topic, { value }, { timeoutMs: Number(ms) })),
+  cancel: async ([topic, name]) => handleOf(topic, name).cancel(),
+  reschedule: async ([topic, name, ms]) => handleOf(topic, name).reschedule({ delayMs: Number(ms) }),
+  id: async (_, job) => job.id ?? "-",
+  progress: async ([text], job) => job.progress(text),
   ambient: async () => (ambient.getStore() ? "set" : "unset"),
   flush: () => client.flush(),
   close: () => client.close().finally(() => otherClient.close()),

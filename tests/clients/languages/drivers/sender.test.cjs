@@ -9,6 +9,7 @@ const { Client } = require("mq-client");
 const { Broker } = require("mq-client/testing");
 const { AdminServiceService, DescribeTopicResponse } = require("mq-client/v1/admin_service");
 const { ErrorReason } = require("mq-client/v1/error");
+const { AwaitJobsResponse, EnqueueResponse, JobServiceService, JobState } = require("mq-client/v1/job_service");
 const { ProduceManyRequest, ProduceManyResponse, ProducerServiceService } = require("mq-client/v1/producer_service");
 const { Window } = require(join(dirname(require.resolve("mq-client")), "window.js"));
 
@@ -230,4 +231,111 @@ test("under a low limit for requests, only an oversized record fails", LIMIT, as
     times(100, (number) => number >> 1),
   );
   assert.deepEqual(new Set(callOffsets), new Set(times(100, Number)));
+});
+
+/** Starts a broker that passes each job to `errorOf`, and each wait to `answer`. It emits "wait" afterwards. */
+async function scriptedJobBroker(context) {
+  const broker = Object.assign(new EventEmitter(), { requests: [], streams: [], errorOf() {}, answer() {} });
+  const server = new Server();
+  server.addService(JobServiceService, {
+    enqueue: (call, reply) => {
+      const { jobs } = call.request;
+      broker.requests.push(jobs);
+      if (jobs.some(({ id }) => id === "malformed")) return refuse({ emit: (_, error) => reply(error) }, "INVALID_REQUEST");
+      reply(null, EnqueueResponse.create({ jobs: jobs.map((job) => ({ error: broker.errorOf(job), offset: 7n })) }));
+    },
+    awaitJobs: (stream) => {
+      broker.streams.push(stream);
+      stream.on("data", ({ waits }) => {
+        for (const wait of waits) {
+          const answer = broker.answer(wait);
+          if (answer) stream.write(AwaitJobsResponse.create({ answers: [{ correlationId: wait.correlationId, ...answer }] }));
+          broker.emit("wait");
+        }
+      });
+    },
+  });
+
+  const port = await promisify(server.bindAsync).call(server, "127.0.0.1:0", ServerCredentials.createInsecure());
+  broker.address = `127.0.0.1:${port}`;
+  context.after(() => server.forceShutdown());
+  return broker;
+}
+
+const echoId = ({ job }) => ({ status: { state: JobState.JOB_STATE_SUCCEEDED, result: Buffer.from(job.id) } });
+
+test("concurrent calls share requests of up to 1,000 jobs, and one stream", LIMIT, async (context) => {
+  const broker = await scriptedJobBroker(context);
+  broker.answer = echoId;
+  const client = connect(context, [broker]);
+
+  const ids = times(2_500, String);
+  const results = await Promise.all(ids.map((id) => client.call("t", EMPTY, { id })));
+  assert.deepEqual(results.map(String), ids);
+  assert.deepEqual(broker.requests.map(({ length }) => length).sort(), [1_000, 1_000, 500]);
+  assert.equal(broker.streams.length, 1);
+});
+
+test("a job is retried with its key, and no later job with its ID overtakes it", LIMIT, async (context) => {
+  const broker = await scriptedJobBroker(context);
+  const client = connect(context, [broker]);
+  const enqueue = (value) => client.enqueue("t", { value }, { id: "a", replace: true });
+  const stored = [];
+  let third;
+  broker.errorOf = (job) => {
+    third ??= enqueue("third");
+    if (broker.requests.length <= 2) return { reason: ErrorReason.ERROR_REASON_OUTCOME_UNKNOWN };
+    stored.push(job);
+  };
+
+  await Promise.all([enqueue("first"), enqueue("second")]);
+  await third;
+  assert.equal(stored.map(({ record }) => record.value).join(), "first,second,third");
+  assert.deepEqual(stored.slice(0, 2), broker.requests[0]);
+});
+
+test("a job for which a whole request is refused fails alone", LIMIT, async (context) => {
+  const client = connect(context, [await scriptedJobBroker(context)]);
+  const outcomes = await Promise.allSettled(["a", "b", "malformed", "c", "d"].map((id) => client.enqueue("t", EMPTY, { id })));
+  assert.equal(outcomes.map(({ value, reason }) => value?.id ?? reason.reason).join(), "a,b,INVALID_REQUEST,c,d");
+});
+
+test("a job that is never confirmed fails at the client's timeout, with its doubt", LIMIT, async (context) => {
+  const broker = await scriptedJobBroker(context);
+  broker.errorOf = () => ({ reason: ErrorReason.ERROR_REASON_OUTCOME_UNKNOWN });
+  const client = connect(context, [broker], { timeoutMs: 500 });
+  await assert.rejects(client.enqueue("t", EMPTY, { id: "a" }), { transient: true, outcomeUnknown: true });
+});
+
+test("a wait that is refused or ends early is sent again, for the job that it has found", LIMIT, async (context) => {
+  const broker = await scriptedJobBroker(context);
+  const answers = [{ error: NO_LEADER }, { status: { state: JobState.JOB_STATE_RUNNING, offset: 3n } }];
+  const offsets = [];
+  broker.answer = (wait) => {
+    offsets.push(wait.job.offset);
+    return answers.shift() ?? echoId(wait);
+  };
+
+  assert.equal(String(await connect(context, [broker]).job("t", "a").result()), "a");
+  assert.deepEqual(offsets, [undefined, undefined, 3n]);
+});
+
+test("waits leave a broker that keeps refusing them", LIMIT, async (context) => {
+  const [first, second] = [await scriptedJobBroker(context), await scriptedJobBroker(context)];
+  first.answer = () => ({ error: NO_LEADER });
+  second.answer = echoId;
+  const client = connect(context, [first, second], { logger: { warn() {} } });
+  assert.equal(String(await client.job("t", "a").result()), "a");
+});
+
+test("a wait without an answer ends by its timeout or its signal, and the idle stream is closed", LIMIT, async (context) => {
+  const broker = await scriptedJobBroker(context);
+  const job = connect(context, [broker]).job("t", "a");
+  const stopping = new AbortController();
+  const aborted = assert.rejects(job.wait({ signal: stopping.signal }), { name: "AbortError" });
+  await once(broker, "wait");
+  await assert.rejects(job.wait({ timeoutMs: 10 }), { name: "TimeoutError" });
+
+  stopping.abort();
+  await Promise.all([aborted, once(broker.streams[0], "cancelled")]);
 });
