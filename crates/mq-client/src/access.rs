@@ -25,22 +25,22 @@ impl Client {
 
     /// Opens the cluster, or lets it observe or enforce its rules.
     pub async fn set_mode(&self, request: v1::SetModeRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.set_mode)).await.map(drop)
+        self.command(request, rpc!(access.set_mode)).await.map(drop)
     }
 
     /// Creates a user.
     pub async fn create_user(&self, request: v1::CreateUserRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.create_user)).await.map(drop)
+        self.command(request, rpc!(access.create_user)).await.map(drop)
     }
 
     /// Changes a user's password or roles.
     pub async fn alter_user(&self, request: v1::AlterUserRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.alter_user)).await.map(drop)
+        self.command(request, rpc!(access.alter_user)).await.map(drop)
     }
 
     /// Deletes a user with its rules.
     pub async fn delete_user(&self, request: v1::DeleteUserRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.delete_user)).await.map(drop)
+        self.command(request, rpc!(access.delete_user)).await.map(drop)
     }
 
     /// Gives a user an access key.
@@ -48,7 +48,7 @@ impl Client {
         &self,
         request: v1::CreateAccessKeyRequest,
     ) -> Result<v1::CreateAccessKeyResponse, ClientError> {
-        self.call(request, rpc!(access.create_access_key)).await
+        self.command(request, rpc!(access.create_access_key)).await
     }
 
     /// Returns access keys, without their secrets.
@@ -61,27 +61,27 @@ impl Client {
 
     /// Deletes an access key.
     pub async fn delete_access_key(&self, request: v1::DeleteAccessKeyRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.delete_access_key)).await.map(drop)
+        self.command(request, rpc!(access.delete_access_key)).await.map(drop)
     }
 
     /// Creates a role.
     pub async fn create_role(&self, request: v1::CreateRoleRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.create_role)).await.map(drop)
+        self.command(request, rpc!(access.create_role)).await.map(drop)
     }
 
     /// Deletes a role that no user has, with its rules.
     pub async fn delete_role(&self, request: v1::DeleteRoleRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.delete_role)).await.map(drop)
+        self.command(request, rpc!(access.delete_role)).await.map(drop)
     }
 
     /// Adds all rules or none.
     pub async fn add_rules(&self, request: v1::AddRulesRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.add_rules)).await.map(drop)
+        self.command(request, rpc!(access.add_rules)).await.map(drop)
     }
 
     /// Removes all rules or none.
     pub async fn remove_rules(&self, request: v1::RemoveRulesRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.remove_rules)).await.map(drop)
+        self.command(request, rpc!(access.remove_rules)).await.map(drop)
     }
 
     /// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics, and says which were skipped.
@@ -89,11 +89,11 @@ impl Client {
         &self,
         request: v1::ImportKafkaAclsRequest,
     ) -> Result<v1::ImportKafkaAclsResponse, ClientError> {
-        self.call(request, rpc!(access.import_kafka_acls)).await
+        self.command(request, rpc!(access.import_kafka_acls)).await
     }
 
     /// Sets or removes a quota.
     pub async fn set_quota(&self, request: v1::SetQuotaRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(access.set_quota)).await.map(drop)
+        self.command(request, rpc!(access.set_quota)).await.map(drop)
     }
 }

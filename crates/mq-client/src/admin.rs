@@ -58,7 +58,7 @@ impl Client {
 
     /// Creates a topic.
     pub async fn create_topic(&self, request: CreateTopicRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, rpc!(admin.create_topic)).await?;
+        let response = self.command(request, rpc!(admin.create_topic)).await?;
         response.topic.ok_or_else(|| self.unexpected("CreateTopic without its topic"))
     }
 
@@ -79,18 +79,18 @@ impl Client {
 
     /// Raises a topic's number of partitions to a new total.
     pub async fn add_partitions(&self, request: AddPartitionsRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, rpc!(admin.add_partitions)).await?;
+        let response = self.command(request, rpc!(admin.add_partitions)).await?;
         response.topic.ok_or_else(|| self.unexpected("AddPartitions without its topic"))
     }
 
     /// Moves a topic to the trash, or deletes it for good.
     pub async fn delete_topic(&self, request: DeleteTopicRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(admin.delete_topic)).await.map(|_| ())
+        self.command(request, rpc!(admin.delete_topic)).await.map(|_| ())
     }
 
     /// Restores a topic from the trash.
     pub async fn restore_topic(&self, request: RestoreTopicRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, rpc!(admin.restore_topic)).await?;
+        let response = self.command(request, rpc!(admin.restore_topic)).await?;
         response.topic.ok_or_else(|| self.unexpected("RestoreTopic without its topic"))
     }
 
@@ -101,7 +101,7 @@ impl Client {
         request: DeleteRecordsRequest,
     ) -> Result<Vec<DeletedRecords>, ClientError> {
         let asked = request.partitions.len();
-        let response = self.call(request, rpc!(admin.delete_records)).await?;
+        let response = self.command(request, rpc!(admin.delete_records)).await?;
         if response.partitions.len() != asked {
             return Err(self.unexpected("DeleteRecords with an unexpected number of partitions"));
         }
@@ -121,7 +121,7 @@ impl Client {
         &self,
         request: AlterConfigsRequest,
     ) -> Result<v1::AlterConfigsResponse, ClientError> {
-        self.call(request, rpc!(admin.alter_configs)).await
+        self.command(request, rpc!(admin.alter_configs)).await
     }
 
     /// Finds the offsets of points in partitions. The result has one item for each partition of the request, in the

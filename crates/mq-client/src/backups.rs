@@ -19,7 +19,7 @@ impl Client {
 
     /// Asks for a backup. It is complete when [`Client::describe_backups`] has its name.
     pub async fn create_backup(&self, request: v1::CreateBackupRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(backup.create_backup)).await.map(drop)
+        self.command(request, rpc!(backup.create_backup)).await.map(drop)
     }
 
     /// Sets how often backups are taken, and for how long they are kept.
@@ -56,7 +56,7 @@ impl Client {
 
     /// Deletes a backup by its name or number.
     pub async fn delete_backup(&self, request: v1::DeleteBackupRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(backup.delete_backup)).await.map(drop)
+        self.command(request, rpc!(backup.delete_backup)).await.map(drop)
     }
 
     /// Begins a restore. It is complete when [`Client::describe_backups`] has its id as that of the finished one.
@@ -65,7 +65,7 @@ impl Client {
         request: v1::RestoreBackupRequest,
     ) -> Result<v1::RestoreBackupResponse, ClientError> {
         let skip_damaged = request.skip_damaged;
-        let response = self.call(request, rpc!(backup.restore_backup)).await?;
+        let response = self.command(request, rpc!(backup.restore_backup)).await?;
         if skip_damaged && !response.skips_damaged {
             let message = "the broker runs 0.15 and has ignored skip_damaged, so a restore stops at the first damage; \
                            upgrade the broker, or use mqctl 0.15";
@@ -81,7 +81,7 @@ impl Client {
 
     /// Gives up the restore that is under way.
     pub async fn cancel_restore(&self, request: v1::CancelRestoreRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(backup.cancel_restore)).await.map(drop)
+        self.command(request, rpc!(backup.cancel_restore)).await.map(drop)
     }
 
     /// Says that no other cluster uses this one's archive any more.
@@ -89,7 +89,7 @@ impl Client {
         &self,
         request: v1::ClaimStoreRequest,
     ) -> Result<v1::ClaimStoreResponse, ClientError> {
-        self.call(request, rpc!(backup.claim_store)).await
+        self.command(request, rpc!(backup.claim_store)).await
     }
 
     /// Begins the cluster's archive anew in a store that lacks it.
@@ -97,7 +97,7 @@ impl Client {
         &self,
         request: v1::ReplaceStoreRequest,
     ) -> Result<v1::ReplaceStoreResponse, ClientError> {
-        self.call(request, rpc!(backup.replace_store)).await
+        self.command(request, rpc!(backup.replace_store)).await
     }
 
     /// Makes this cluster a standby, which keeps applying the newest backup of another cluster.
@@ -105,7 +105,7 @@ impl Client {
         &self,
         request: v1::StartStandbyRequest,
     ) -> Result<v1::StartStandbyResponse, ClientError> {
-        self.call(request, rpc!(backup.start_standby)).await
+        self.command(request, rpc!(backup.start_standby)).await
     }
 
     /// Returns whether this cluster is a standby, and its lag.
@@ -118,12 +118,12 @@ impl Client {
         &self,
         request: v1::PromoteStandbyRequest,
     ) -> Result<v1::PromoteStandbyResponse, ClientError> {
-        self.call(request, rpc!(backup.promote_standby)).await
+        self.command(request, rpc!(backup.promote_standby)).await
     }
 
     /// Makes a primary refuse writes, and asks for its last backup; or lets it accept writes again.
     pub async fn hand_over(&self, request: v1::HandOverRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(backup.hand_over)).await.map(drop)
+        self.command(request, rpc!(backup.hand_over)).await.map(drop)
     }
 }
 

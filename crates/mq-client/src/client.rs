@@ -17,6 +17,7 @@ use crate::{
     connection::Connection,
     error::{Attempt, ClientError},
     jitter::jittered,
+    jobs::{Enqueuer, Waits},
     options::Options,
     steering::TopicOutages,
 };
@@ -29,13 +30,15 @@ const RETRY_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 1_000 };
 pub struct Client {
     pub(crate) brokers: Arc<Brokers>,
     pub(crate) outages: Arc<TopicOutages>,
+    pub(crate) enqueuer: Arc<Enqueuer>,
+    pub(crate) waits: Arc<Waits>,
 }
 
 /// The response to one attempt of a call.
 pub(crate) trait Reply<Res>: Future<Output = Result<Response<Res>, Status>> + Send + 'static {}
 impl<Res, Sent: Future<Output = Result<Response<Res>, Status>> + Send + 'static> Reply<Res> for Sent {}
 
-/// How [`Client::call`] and [`Client::query`] send a request: `rpc!(group.list_groups)` calls that method of the service
+/// How [`Client::command`] and [`Client::query`] send a request: `rpc!(group.list_groups)` calls that method of the service
 /// that [`Connection::group`] returns.
 macro_rules! rpc {
     ($service:ident.$method:ident) => {
@@ -92,7 +95,12 @@ impl Client {
         if given.is_empty() {
             given.push(Connection::new(crate::DEFAULT_ENDPOINT, &options)?);
         }
-        let client = Client { brokers: Brokers::start(&given, options).await, outages: Arc::default() };
+        let client = Client {
+            brokers: Brokers::start(&given, options).await,
+            outages: Arc::default(),
+            enqueuer: Arc::new(Enqueuer::new()),
+            waits: Arc::new(Waits::new()),
+        };
         if !client.brokers.up().is_empty() {
             return Ok(client);
         }
@@ -129,7 +137,7 @@ impl Client {
     }
 
     /// Makes a call that must not be carried out twice.
-    pub(crate) async fn call<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
+    pub(crate) async fn command<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
         &self,
         request: Req,
         send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
@@ -137,8 +145,8 @@ impl Client {
         self.retry(Access::Write, request, send).await
     }
 
-    /// The same as [`Client::call`], for a call that is not unary. `attempt` gets the broker and the time that is left.
-    pub(crate) async fn call_with<
+    /// The same as [`Client::command`], for a call that is not unary. `attempt` gets the broker and the time that is left.
+    pub(crate) async fn command_with<
         Res: Send + 'static,
         Sent: Future<Output = Result<Res, ClientError>> + Send,
     >(

@@ -36,6 +36,6 @@ impl Client {
         &self,
         request: v1::CloseConnectionsRequest,
     ) -> Result<v1::CloseConnectionsResponse, ClientError> {
-        self.call(request, rpc!(cluster.close_connections)).await
+        self.command(request, rpc!(cluster.close_connections)).await
     }
 }

@@ -10,10 +10,10 @@ use mq_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     backup_service_client::BackupServiceClient, cluster_service_client::ClusterServiceClient,
     consumer_service_client::ConsumerServiceClient, exchange_service_client::ExchangeServiceClient,
-    group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
-    queue_service_client::QueueServiceClient, schedule_service_client::ScheduleServiceClient,
-    search_service_client::SearchServiceClient, stats_service_client::StatsServiceClient,
-    transaction_service_client::TransactionServiceClient,
+    group_service_client::GroupServiceClient, job_service_client::JobServiceClient,
+    producer_service_client::ProducerServiceClient, queue_service_client::QueueServiceClient,
+    schedule_service_client::ScheduleServiceClient, search_service_client::SearchServiceClient,
+    stats_service_client::StatsServiceClient, transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -184,6 +184,7 @@ impl Connection {
         search: SearchServiceClient,
         stats: StatsServiceClient,
         group: GroupServiceClient,
+        job: JobServiceClient,
         queue: QueueServiceClient,
         schedule: ScheduleServiceClient,
         consumer: ConsumerServiceClient,

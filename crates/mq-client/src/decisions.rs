@@ -19,7 +19,7 @@ impl Client {
 
     /// Stores a half message, and returns its handle.
     pub async fn prepare(&self, request: v1::PrepareRequest) -> Result<String, ClientError> {
-        Ok(self.call(request, rpc!(producer.prepare)).await?.handle)
+        Ok(self.command(request, rpc!(producer.prepare)).await?.handle)
     }
 
     /// Commits a half message, or rolls it back.

@@ -369,7 +369,7 @@ fn describe_attempts(attempts: &[Attempt]) -> String {
 }
 
 /// A time for a message, in seconds with at most three decimals.
-fn seconds(time: Duration) -> f64 {
+pub(crate) fn seconds(time: Duration) -> f64 {
     time.as_millis() as f64 / 1e3
 }
 

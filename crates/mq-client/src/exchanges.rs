@@ -72,7 +72,7 @@ impl Client {
         &self,
         request: v1::SetVirtualHostRequest,
     ) -> Result<v1::SetVirtualHostResponse, ClientError> {
-        self.call(request, rpc!(exchange.set_virtual_host)).await
+        self.command(request, rpc!(exchange.set_virtual_host)).await
     }
 
     /// Deletes a virtual host with its queues and their messages.
@@ -80,7 +80,7 @@ impl Client {
         &self,
         request: v1::DeleteVirtualHostRequest,
     ) -> Result<v1::DeleteVirtualHostResponse, ClientError> {
-        self.call(request, rpc!(exchange.delete_virtual_host)).await
+        self.command(request, rpc!(exchange.delete_virtual_host)).await
     }
 
     /// Adds or replaces a policy.
@@ -88,7 +88,7 @@ impl Client {
         &self,
         request: v1::SetPolicyRequest,
     ) -> Result<v1::SetPolicyResponse, ClientError> {
-        self.call(request, rpc!(exchange.set_policy)).await
+        self.command(request, rpc!(exchange.set_policy)).await
     }
 
     /// Deletes a policy.
@@ -96,7 +96,7 @@ impl Client {
         &self,
         request: v1::DeletePolicyRequest,
     ) -> Result<v1::DeletePolicyResponse, ClientError> {
-        self.call(request, rpc!(exchange.delete_policy)).await
+        self.command(request, rpc!(exchange.delete_policy)).await
     }
 
     /// Creates an exchange, unless the same one exists.
@@ -104,7 +104,7 @@ impl Client {
         &self,
         request: v1::DeclareExchangeRequest,
     ) -> Result<v1::DeclareExchangeResponse, ClientError> {
-        self.call(request, rpc!(exchange.declare_exchange)).await
+        self.command(request, rpc!(exchange.declare_exchange)).await
     }
 
     /// Deletes an exchange with its bindings.
@@ -112,7 +112,7 @@ impl Client {
         &self,
         request: v1::DeleteExchangeRequest,
     ) -> Result<v1::DeleteExchangeResponse, ClientError> {
-        self.call(request, rpc!(exchange.delete_exchange)).await
+        self.command(request, rpc!(exchange.delete_exchange)).await
     }
 
     /// Creates a queue as AMQP's `queue.declare` does, unless the same one exists.
@@ -120,7 +120,7 @@ impl Client {
         &self,
         request: v1::DeclareQueueRequest,
     ) -> Result<v1::DeclareQueueResponse, ClientError> {
-        self.call(request, rpc!(exchange.declare_queue)).await
+        self.command(request, rpc!(exchange.declare_queue)).await
     }
 
     /// Deletes a queue that was declared, with its messages and bindings.
@@ -128,7 +128,7 @@ impl Client {
         &self,
         request: v1::UndeclareQueueRequest,
     ) -> Result<v1::UndeclareQueueResponse, ClientError> {
-        self.call(request, rpc!(exchange.undeclare_queue)).await
+        self.command(request, rpc!(exchange.undeclare_queue)).await
     }
 
     /// Adds or removes a binding.
@@ -136,12 +136,12 @@ impl Client {
         &self,
         request: v1::SetBindingRequest,
     ) -> Result<v1::SetBindingResponse, ClientError> {
-        self.call(request, rpc!(exchange.set_binding)).await
+        self.command(request, rpc!(exchange.set_binding)).await
     }
 
     /// Publishes a message to an exchange, and waits until its queues have it. It is not sent again if the outcome is unknown.
     pub async fn publish(&self, request: v1::PublishRequest) -> Result<v1::PublishResponse, ClientError> {
-        self.call(request, rpc!(exchange.publish)).await
+        self.command(request, rpc!(exchange.publish)).await
     }
 
     /// Checks a file of RabbitMQ's definitions, and carries out some of its steps. They may be repeated, so the call is

@@ -24,7 +24,7 @@ impl Client {
 
     /// Commits all offsets or none, for programs that choose their partitions themselves.
     pub async fn commit_offsets(&self, request: v1::CommitOffsetsRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(group.commit_offsets)).await.map(drop)
+        self.command(request, rpc!(group.commit_offsets)).await.map(drop)
     }
 
     /// Returns committed offsets. Partitions without one are left out.
@@ -37,12 +37,12 @@ impl Client {
 
     /// Sets committed offsets of a group without members, all or none.
     pub async fn seek_group(&self, request: v1::SeekGroupRequest) -> Result<Vec<OffsetChange>, ClientError> {
-        Ok(self.call(request, rpc!(group.seek_group)).await?.changes)
+        Ok(self.command(request, rpc!(group.seek_group)).await?.changes)
     }
 
     /// Takes back the last seek of a group without members. A second call takes back the first.
     pub async fn undo_seek(&self, request: v1::UndoSeekRequest) -> Result<Vec<OffsetChange>, ClientError> {
-        Ok(self.call(request, rpc!(group.undo_seek)).await?.changes)
+        Ok(self.command(request, rpc!(group.undo_seek)).await?.changes)
     }
 
     /// Lists the last `count_max` commits and seeks, the newest first. The page fields of `request` are ignored.
@@ -63,7 +63,7 @@ impl Client {
         &self,
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::GroupMember, ClientError> {
-        let response = self.call(request, rpc!(group.remove_member)).await?;
+        let response = self.command(request, rpc!(group.remove_member)).await?;
         response.member.ok_or_else(|| self.unexpected("RemoveMember without its member"))
     }
 
@@ -72,6 +72,6 @@ impl Client {
         &self,
         request: v1::DeleteGroupRequest,
     ) -> Result<Vec<CommittedOffset>, ClientError> {
-        Ok(self.call(request, rpc!(group.delete_group)).await?.offsets)
+        Ok(self.command(request, rpc!(group.delete_group)).await?.offsets)
     }
 }

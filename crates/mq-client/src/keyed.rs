@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How long a call may take with all its attempts. Brokers remember a key for at least twice as long.
-const CALL_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The options of [`Client::produce_once`] and [`Client::produce_atomic`].
 #[derive(Clone, Debug, Default)]
@@ -90,12 +90,12 @@ impl Client {
             let request = &request;
             let attempt =
                 |broker, time_left| async move { shared_calls::send(&broker, request, time_left).await };
-            self.repeat(|| self.call_with(attempt)).await
+            self.repeat(|| self.command_with(attempt)).await
         } else {
             let steered = &Mutex::new(SteeredCall::new(&self.outages, request));
             let attempt =
                 |broker, time_left| async move { steered.lock().await.attempt(&broker, time_left).await };
-            self.repeat(|| self.call_with(attempt)).await
+            self.repeat(|| self.command_with(attempt)).await
         };
         let response = report(outcome, callbacks)?;
         Ok(Stored {
@@ -121,7 +121,7 @@ impl Client {
             compression: options.compression.into(),
         };
 
-        let outcome = self.repeat(|| self.call(request.clone(), rpc!(producer.produce_atomic))).await;
+        let outcome = self.repeat(|| self.command(request.clone(), rpc!(producer.produce_atomic))).await;
         let response = report(outcome, callbacks)?;
         Ok(Stored {
             partitions: response.partitions,
@@ -170,9 +170,9 @@ impl Client {
 }
 
 /// Passes the outcome of a call to the send hook's callbacks.
-fn report<Res>(
+pub(crate) fn report<Res>(
     outcome: Result<Res, ClientError>,
-    callbacks: Vec<OutcomeCallback>,
+    callbacks: impl IntoIterator<Item = OutcomeCallback>,
 ) -> Result<Res, ClientError> {
     for callback in callbacks {
         callback(outcome.as_ref().map(drop));
@@ -183,7 +183,7 @@ fn report<Res>(
 /// One message for each run of records that have the same topic.
 fn by_topic(writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>) -> Vec<v1::TopicRecords> {
     let mut all = Vec::<v1::TopicRecords>::new();
-    for (topic, ProducerRecord { partition, key, value, headers, timestamp_ms }) in writes {
+    for (topic, record) in writes {
         if all.last().is_none_or(|last| last.topic != topic.as_ref()) {
             let mut write = v1::TopicRecords::default();
             topic.as_ref().clone_into(&mut write.topic);
@@ -191,14 +191,8 @@ fn by_topic(writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>)
         }
 
         let write = all.last_mut().expect("the topic has its message");
-        write.records.push(v1::Record {
-            key,
-            value,
-            headers,
-            timestamp: timestamp_ms.map(timestamp),
-            offset: 0,
-        });
-        write.partitions.push(partition.unwrap_or(-1));
+        write.partitions.push(record.partition.unwrap_or(-1));
+        write.records.push(record.into_message());
     }
 
     for write in &mut all {
@@ -207,8 +201,4 @@ fn by_topic(writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>)
         }
     }
     all
-}
-
-fn timestamp(ms: i64) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: ms.div_euclid(1_000), nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32 }
 }

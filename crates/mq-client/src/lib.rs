@@ -106,6 +106,24 @@
 //! worker.close().await?; // waits until the acks are durable
 //! # Ok(()) }
 //! ```
+//!
+//! # Unique jobs and results
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use mq_client::{Client, EnqueueOptions, JobError, ProducerRecord};
+//!
+//! # async fn remind(client: Client, image: Vec<u8>) -> Result<(), JobError> {
+//! let reminder = ProducerRecord::value("pay").with_delay(Duration::from_secs(3600));
+//! client.enqueue("reminders", reminder, EnqueueOptions::default().with_id("invoice:42")).await?;
+//! client.job("reminders", "invoice:42").reschedule(Duration::from_secs(60)).await?;
+//!
+//! // The handler passes the thumbnail to `job.set_result`.
+//! let image = ProducerRecord::value(image);
+//! let thumbnail = client.call("resize", image, EnqueueOptions::default(), Duration::from_secs(30)).await?;
+//! # Ok(()) }
+//! ```
 
 #[macro_use]
 mod client;
@@ -126,6 +144,7 @@ mod groups;
 mod handler;
 mod hooks;
 mod jitter;
+mod jobs;
 mod keyed;
 mod metadata;
 mod operations;
@@ -154,6 +173,7 @@ pub use environment::{endpoints_from_env, env_variable, parse_endpoint};
 pub use error::{Attempt, ClientError, Failure};
 pub use handler::{HandlerError, ReceivedRecord, RunError};
 pub use hooks::{HandlerHook, Handling, Outgoing, SendHook};
+pub use jobs::{EnqueueOptions, JobError, JobHandle};
 pub use keyed::{KeyedOptions, Stored};
 pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};

@@ -40,7 +40,7 @@ impl Client {
         &self,
         request: v1::MovePartitionRequest,
     ) -> Result<PartitionMove, ClientError> {
-        let response = self.call(request, rpc!(cluster.move_partition)).await?;
+        let response = self.command(request, rpc!(cluster.move_partition)).await?;
         response.planned.ok_or_else(|| self.unexpected("MovePartition without its move"))
     }
 
@@ -49,12 +49,12 @@ impl Client {
         &self,
         request: v1::RecoverPartitionRequest,
     ) -> Result<v1::RecoverPartitionResponse, ClientError> {
-        self.call(request, rpc!(cluster.recover_partition)).await
+        self.command(request, rpc!(cluster.recover_partition)).await
     }
 
     /// Makes another voter the leader of a partition, and returns its broker id.
     pub async fn transfer_leader(&self, request: v1::TransferLeaderRequest) -> Result<i32, ClientError> {
-        Ok(self.call(request, rpc!(cluster.transfer_leader)).await?.leader_id)
+        Ok(self.command(request, rpc!(cluster.transfer_leader)).await?.leader_id)
     }
 
     /// Begins to take leadership, or all replicas, away from a broker.
@@ -62,12 +62,12 @@ impl Client {
         &self,
         request: v1::DrainBrokerRequest,
     ) -> Result<Vec<PartitionMove>, ClientError> {
-        Ok(self.call(request, rpc!(cluster.drain_broker)).await?.moves)
+        Ok(self.command(request, rpc!(cluster.drain_broker)).await?.moves)
     }
 
     /// Lets a drained broker lead and take new replicas again.
     pub async fn undrain_broker(&self, request: v1::UndrainBrokerRequest) -> Result<(), ClientError> {
-        self.call(request, rpc!(cluster.undrain_broker)).await.map(drop)
+        self.command(request, rpc!(cluster.undrain_broker)).await.map(drop)
     }
 
     /// Removes a broker that is drained or will never return. The moves replace the replicas that it still had.
@@ -75,16 +75,16 @@ impl Client {
         &self,
         request: v1::RemoveBrokerRequest,
     ) -> Result<Vec<PartitionMove>, ClientError> {
-        Ok(self.call(request, rpc!(cluster.remove_broker)).await?.moves)
+        Ok(self.command(request, rpc!(cluster.remove_broker)).await?.moves)
     }
 
     /// Begins to spread replicas evenly over the brokers.
     pub async fn rebalance(&self, request: v1::RebalanceRequest) -> Result<Vec<PartitionMove>, ClientError> {
-        Ok(self.call(request, rpc!(cluster.rebalance)).await?.moves)
+        Ok(self.command(request, rpc!(cluster.rebalance)).await?.moves)
     }
 
     /// Raises the cluster's level, which cannot be undone, and returns the new one.
     pub async fn raise_level(&self, request: v1::RaiseLevelRequest) -> Result<i32, ClientError> {
-        Ok(self.call(request, rpc!(cluster.raise_level)).await?.level)
+        Ok(self.command(request, rpc!(cluster.raise_level)).await?.level)
     }
 }

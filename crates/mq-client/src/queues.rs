@@ -8,7 +8,7 @@ impl Client {
     /// Locks records until they are acknowledged or their locks expire. A [`QueueConsumer`](crate::QueueConsumer) is
     /// faster, and its records come again within seconds if it dies.
     pub async fn pull(&self, request: v1::PullRequest) -> Result<Vec<v1::LockedRecords>, ClientError> {
-        Ok(self.call(request, rpc!(queue.pull)).await?.locked)
+        Ok(self.command(request, rpc!(queue.pull)).await?.locked)
     }
 
     /// Says what has become of locked records. Returns the acks that have failed; all others are durable.
@@ -41,22 +41,22 @@ impl Client {
 
     /// Settles records, whatever their state. Returns how many were not settled before.
     pub async fn cancel_records(&self, request: v1::CancelRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, rpc!(queue.cancel)).await?.record_count)
+        Ok(self.command(request, rpc!(queue.cancel)).await?.record_count)
     }
 
     /// Makes dead letters ready again, and returns their number.
     pub async fn redrive(&self, request: v1::RedriveRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, rpc!(queue.redrive)).await?.record_count)
+        Ok(self.command(request, rpc!(queue.redrive)).await?.record_count)
     }
 
     /// Ends locks without counting an attempt, and returns their number.
     pub async fn release_locks(&self, request: v1::ReleaseLocksRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, rpc!(queue.release_locks)).await?.record_count)
+        Ok(self.command(request, rpc!(queue.release_locks)).await?.record_count)
     }
 
     /// Settles all records that are ready or parked, or all dead letters, and returns their number.
     pub async fn purge_queue(&self, request: v1::PurgeRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, rpc!(queue.purge)).await?.record_count)
+        Ok(self.command(request, rpc!(queue.purge)).await?.record_count)
     }
 
     /// Lists the queues of one topic or of all, by topic and group.
@@ -95,12 +95,12 @@ impl Client {
         &self,
         request: v1::ConfigureQueueRequest,
     ) -> Result<v1::ConfigureQueueResponse, ClientError> {
-        self.call(request, rpc!(queue.configure_queue)).await
+        self.command(request, rpc!(queue.configure_queue)).await
     }
 
     /// Deletes a queue: what has become of each record is forgotten.
     pub async fn delete_queue(&self, topic: &str, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteQueueRequest { topic: topic.to_owned(), group: group.to_owned() };
-        self.call(request, rpc!(queue.delete_queue)).await.map(drop)
+        self.command(request, rpc!(queue.delete_queue)).await.map(drop)
     }
 }

@@ -43,7 +43,7 @@ impl Client {
     /// because that could append the record twice.
     pub async fn run_schedule(&self, name: &str) -> Result<v1::RunScheduleResponse, ClientError> {
         let request = v1::RunScheduleRequest { name: name.to_owned() };
-        self.call(request, rpc!(schedule.run_schedule)).await
+        self.command(request, rpc!(schedule.run_schedule)).await
     }
 
     /// Deletes a schedule, and returns whether it existed. The records that it has appended stay.

@@ -28,7 +28,7 @@ impl Client {
         &self,
         request: v1::AbortTransactionRequest,
     ) -> Result<v1::Transaction, ClientError> {
-        let response = self.call(request, rpc!(transaction.abort_transaction)).await?;
+        let response = self.command(request, rpc!(transaction.abort_transaction)).await?;
         response.transaction.ok_or_else(|| self.unexpected("AbortTransaction without its transaction"))
     }
 

@@ -3,6 +3,7 @@
 
 mod dispatcher;
 mod job;
+mod progress;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -10,7 +11,7 @@ use futures::FutureExt;
 use mq_proto::v1::ErrorReason;
 
 pub use self::job::{FencingToken, Job, postpone, reject, retry_after};
-use self::{dispatcher::Dispatcher, job::check_duration};
+use self::{dispatcher::Dispatcher, job::check_duration, progress::ProgressReporter};
 use crate::{
     client::Client,
     error::{ClientError, refusal},
@@ -94,6 +95,8 @@ impl Client {
         };
 
         let handler = Arc::new(move |job| handler(job).boxed());
-        Dispatcher::new(consumer, handler, self.options().handler_hook.clone(), &options).run(stop).await
+        let hook = self.options().handler_hook.clone();
+        let reporter = ProgressReporter::new(self.clone(), group);
+        Dispatcher::new(consumer, handler, hook, reporter, &options).run(stop).await
     }
 }

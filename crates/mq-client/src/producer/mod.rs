@@ -196,7 +196,7 @@ impl Client {
     /// Appends the records of one request, without a [`Producer`]. After an unknown outcome the request is not sent
     /// again: only `producer` or `expected_next_offset` in it make that safe.
     pub async fn produce(&self, request: ProduceRequest) -> Result<ProduceResponse, ClientError> {
-        self.call(request, rpc!(producer.produce)).await
+        self.command(request, rpc!(producer.produce)).await
     }
 
     async fn new_producer_id(&self) -> Result<i64, ClientError> {

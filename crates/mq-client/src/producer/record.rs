@@ -77,6 +77,15 @@ impl ProducerRecord {
         self
     }
 
+    /// The record as a request carries it, without its partition.
+    pub(crate) fn into_message(self) -> Record {
+        let timestamp = self.timestamp_ms.map(|ms| prost_types::Timestamp {
+            seconds: ms.div_euclid(1_000),
+            nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32,
+        });
+        Record { key: self.key, value: self.value, headers: self.headers, timestamp, offset: 0 }
+    }
+
     pub(super) fn check_queue_headers(&self) -> Result<(), String> {
         let check =
             |header: &Header| mq_types::queue_header::check(header.key.as_bytes(), header.value.as_deref());

@@ -8,6 +8,8 @@ use mq_proto::v1::{Ack, AckAction, AckResult, StreamingAck};
 
 /// The most lock tokens that a broker takes in one request.
 const TOKENS_MAX_COUNT: usize = 10_000;
+/// A message of acks with results ends when those have this size together.
+const RESULTS_BYTES_MAX: usize = 1 << 20;
 /// While this many acks have no result, the application gets no more records.
 const UNANSWERED_MAX_COUNT: usize = 65_536;
 
@@ -82,11 +84,33 @@ impl Acks {
 
     /// Hands the unsent acks to `send`, until it returns false.
     pub(super) fn send(&mut self, mut send: impl FnMut(StreamingAck) -> bool) {
-        while let Some(Unanswered { correlation_id, ack, .. }) = self.unanswered.get(self.sent_count)
-            && send(StreamingAck { correlation_id: *correlation_id, acks: vec![ack.clone()] })
-        {
-            self.sent_count += 1;
+        while let Some(message) = self.next_message() {
+            let count = message.acks.len();
+            if !send(message) {
+                return;
+            }
+            self.sent_count += count;
         }
+    }
+
+    /// Each result needs an ack of its own, so consecutive ones share a message. Any other ack is sent alone.
+    fn next_message(&self) -> Option<StreamingAck> {
+        let mut unsent = self.unanswered.range(self.sent_count..);
+        let first = unsent.next()?;
+        let mut message =
+            StreamingAck { correlation_id: first.correlation_id, acks: vec![first.ack.clone()] };
+        let Some(mut size_bytes) = result_bytes(&first.ack) else { return Some(message) };
+
+        for next in unsent.take(TOKENS_MAX_COUNT - 1) {
+            let Some(next_bytes) = result_bytes(&next.ack) else { break };
+            size_bytes += next_bytes;
+            if size_bytes > RESULTS_BYTES_MAX {
+                break;
+            }
+            message.correlation_id = next.correlation_id;
+            message.acks.push(next.ack.clone());
+        }
+        Some(message)
     }
 
     /// Takes a result of the broker, and keeps what concerns the application.
@@ -117,4 +141,12 @@ impl Acks {
     pub(super) fn call_ended(&mut self) {
         self.sent_count = 0;
     }
+}
+
+/// The size of a valid ack's result.
+fn result_bytes(ack: &Ack) -> Option<usize> {
+    if ack.action() != AckAction::Accept || ack.lock_tokens.len() != 1 {
+        return None;
+    }
+    ack.result.as_ref().map(Bytes::len)
 }

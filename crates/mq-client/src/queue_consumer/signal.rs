@@ -13,7 +13,7 @@ pub enum SignalCause {
     Lost,
     /// The hold time has passed.
     TimedOut,
-    /// An operator has cancelled the record.
+    /// An operator or a [`JobHandle`](crate::JobHandle) has cancelled the record.
     Cancelled,
     /// The worker has reached its [`stop_timeout`](crate::WorkOptions::stop_timeout), and has handed the job back.
     Stopping,

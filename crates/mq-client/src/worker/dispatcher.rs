@@ -23,7 +23,8 @@ use tokio::{
 
 use super::{
     WorkOptions,
-    job::{Extension, FencingToken, Job, chosen_ack, postponement},
+    job::{Extension, FencingToken, Job, ResultSlot, chosen_ack, job_id, postponement},
+    progress::ProgressReporter,
 };
 use crate::{
     error::ClientError,
@@ -61,6 +62,7 @@ struct HeldJob {
     /// When the hold time ends; `None`: it has ended, or the handler has.
     timeout_at: Option<Instant>,
     is_running: bool,
+    result: Option<ResultSlot>,
 }
 
 /// The result and the sends of a handler that has ended.
@@ -81,6 +83,7 @@ pub(super) struct Dispatcher {
     consumer: QueueConsumer,
     handler: Handler,
     hook: Option<HandlerHook>,
+    reporter: Arc<ProgressReporter>,
     concurrency: usize,
     stop_timeout: Option<Duration>,
     jobs: HashMap<u64, HeldJob>,
@@ -91,7 +94,7 @@ pub(super) struct Dispatcher {
     tasks: JoinSet<Ended>,
     /// No hold time ends before this.
     timeout_at: Option<Instant>,
-    /// The acks of the present step. Consecutive successes share one.
+    /// The acks of the present step. Consecutive successes without a result share one.
     acks: Vec<Ack>,
     extension_sender: mpsc::Sender<Extension>,
     extensions: mpsc::Receiver<Extension>,
@@ -103,6 +106,7 @@ impl Dispatcher {
         consumer: QueueConsumer,
         handler: Handler,
         hook: Option<HandlerHook>,
+        reporter: ProgressReporter,
         options: &WorkOptions,
     ) -> Dispatcher {
         let concurrency = options.concurrency as usize;
@@ -111,6 +115,7 @@ impl Dispatcher {
             consumer,
             handler,
             hook,
+            reporter: Arc::new(reporter),
             concurrency,
             stop_timeout: options.stop_timeout,
             jobs: HashMap::new(),
@@ -219,15 +224,20 @@ impl Dispatcher {
 
     fn begin(&mut self, position: Position, delivery: Delivery, signal: JobSignal, timeout_at: Instant) {
         self.last_job_number += 1;
+        let record = delivery.record.unwrap_or_default();
+        let result = job_id(&record).map(|_| ResultSlot::default());
         let job = Job {
             topic: position.topic.to_string(),
             partition: position.partition,
-            record: delivery.record.unwrap_or_default(),
+            record,
             attempt: delivery.attempt,
             fencing_token: FencingToken { epoch: delivery.fence_epoch, number: delivery.fence_number },
             signal: signal.clone(),
             number: self.last_job_number,
             extensions: self.extension_sender.clone(),
+            lock_token: delivery.lock_token.clone(),
+            reporter: Arc::clone(&self.reporter),
+            result: result.clone(),
         };
         self.tasks.spawn(run_job(job, Arc::clone(&self.handler), self.hook.clone()));
 
@@ -242,6 +252,7 @@ impl Dispatcher {
             signal,
             timeout_at: Some(timeout_at),
             is_running: true,
+            result,
         };
         self.jobs.insert(self.last_job_number, held);
     }
@@ -269,15 +280,18 @@ impl Dispatcher {
 
         let job = self.jobs.remove(&ended.job_number).expect("the job was just seen");
         match ended.sends.failure().map_or(ended.result, |error| Err(error.into())) {
-            Ok(()) => self.accept(job.lock_token),
+            Ok(()) => self.accept(job),
             Err(error) => self.fail(job, &error),
         }
     }
 
-    fn accept(&mut self, lock_token: Bytes) {
-        match self.acks.last_mut().filter(|last| last.action() == AckAction::Accept) {
-            Some(last) => last.lock_tokens.push(lock_token),
-            None => self.acks.push(ack(AckAction::Accept, [lock_token])),
+    fn accept(&mut self, job: HeldJob) {
+        let result = job.result.and_then(|slot| slot.replace(None));
+        match self.acks.last_mut() {
+            Some(last) if last.action() == AckAction::Accept && last.result.is_none() && result.is_none() => {
+                last.lock_tokens.push(job.lock_token);
+            }
+            _ => self.acks.push(Ack { result, ..ack(AckAction::Accept, [job.lock_token]) }),
         }
     }
 

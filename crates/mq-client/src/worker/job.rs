@@ -1,10 +1,16 @@
 //! A job as its handler sees it, and the outcomes that the handler can choose.
 
-use std::{error::Error, time::Duration};
+use std::{
+    error::Error,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
+use bytes::Bytes;
 use mq_proto::v1::{Ack, AckAction, ErrorReason, Record};
 use tokio::sync::{mpsc, oneshot};
 
+use super::progress::ProgressReporter;
 use crate::{
     error::{ClientError, refusal},
     handler::{HandlerError, reason_text},
@@ -13,6 +19,10 @@ use crate::{
 
 /// The longest hold time, extension or delay of a retry that the protocol can carry: about 24 days.
 pub(super) const DURATION_MAX: Duration = Duration::from_millis(i32::MAX as u64);
+
+const JOB_ID_HEADER: &str = "mq-job-id";
+/// One byte more than a broker keeps, which is enough for it to record that a result was too large.
+const SENT_RESULT_BYTES_MAX: usize = 65_537;
 
 /// Is greater in each later delivery of a record. A database that refuses smaller tokens is safe from a handler that has
 /// lost its job and does not know yet.
@@ -43,6 +53,25 @@ pub struct Job {
     /// The worker's name for this delivery.
     pub(super) number: u64,
     pub(super) extensions: mpsc::Sender<Extension>,
+    pub(super) lock_token: Bytes,
+    pub(super) reporter: Arc<ProgressReporter>,
+    /// `None`: the job has no ID, so a broker would not keep its result.
+    pub(super) result: Option<ResultSlot>,
+}
+
+/// Where a handler leaves its result for the worker.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ResultSlot(Arc<Mutex<Option<Bytes>>>);
+
+impl ResultSlot {
+    /// Returns the result that was there before.
+    pub(super) fn replace(&self, result: Option<Bytes>) -> Option<Bytes> {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), result)
+    }
+}
+
+pub(super) fn job_id(record: &Record) -> Option<&[u8]> {
+    record.headers.iter().rfind(|header| header.key == JOB_ID_HEADER)?.value.as_deref()
 }
 
 /// A handler's request for more time.
@@ -55,6 +84,26 @@ pub(super) struct Extension {
 }
 
 impl Job {
+    /// The ID with which the job was [enqueued](crate::Client::enqueue), if it has one.
+    pub fn id(&self) -> Option<&str> {
+        str::from_utf8(job_id(&self.record)?).ok()
+    }
+
+    /// Sets the result that is stored if the handler succeeds. A job without an ID keeps none. If the result has more than
+    /// 64 KiB, the job still succeeds, but those who wait for the result get an error.
+    pub fn set_result(&self, result: impl Into<Bytes>) {
+        let Some(slot) = &self.result else { return };
+        let mut result = result.into();
+        result.truncate(SENT_RESULT_BYTES_MAX);
+        slot.replace(Some(result));
+    }
+
+    /// Shows the first 1,024 bytes of `text` in the job's status while it runs. This neither waits nor fails. A later text may
+    /// replace one that has not been sent yet, and a failover may lose it.
+    pub fn progress(&self, text: impl Into<String>) {
+        self.reporter.report(&self.lock_token, text.into());
+    }
+
     /// Makes the hold time end after `duration` from now, and returns when the broker has confirmed that. Fails with
     /// `LOCK_LOST` once the signal is raised.
     pub async fn extend(&self, duration: Duration) -> Result<(), ClientError> {

@@ -12,6 +12,7 @@ mod consuming;
 mod consuming_and_sending;
 mod failover;
 mod handlers;
+mod jobs;
 mod keyed;
 mod order;
 mod partitioner;

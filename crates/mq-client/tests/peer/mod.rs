@@ -84,7 +84,7 @@ impl<Request, Response> Call<Request, Response> {
 }
 
 /// Hands a stream over to the test, and returns the responses for the client.
-fn hand_over<Request, Response: Send + 'static>(
+pub(crate) fn hand_over<Request, Response: Send + 'static>(
     calls: &mpsc::Sender<Call<Request, Response>>,
     requests: Streaming<Request>,
 ) -> Responses<Response> {

@@ -305,3 +305,24 @@ fn a_worker_gets_no_more_than_its_room_and_asks_for_nothing_while_its_handlers_h
     assert!(run.take().is_empty());
     assert_eq!(run.limit, Some(1));
 }
+
+#[test]
+fn results_share_messages_of_limited_size_and_are_sent_again_on_the_next_call() {
+    let mut acks = Acks::default();
+    for number in 0..20 {
+        let result = Some(vec![0; 64 << 10].into());
+        acks.add(Author::Application, Ack { result, ..ack(AckAction::Accept, [number.to_string().into()]) });
+    }
+    acks.add(Author::Application, ack(AckAction::Accept, ["plain".into()]));
+
+    for _ in 0..2 {
+        let mut messages = Vec::new();
+        acks.send(|message| {
+            let results_count = message.acks.iter().filter(|ack| ack.result.is_some()).count();
+            messages.push((message.correlation_id, results_count));
+            true
+        });
+        assert_eq!(messages, [(16, 16), (20, 4), (21, 0)]);
+        acks.call_ended();
+    }
+}
