@@ -134,6 +134,18 @@ impl Scene {
         self.runtime.block_on(self.client.release_locks(request)).expect("the queue exists");
     }
 
+    pub(crate) fn purge_queue(&self) {
+        let request =
+            v1::PurgeRequest { topic: self.topic.into(), group: self.topic.into(), ..Default::default() };
+        self.runtime.block_on(self.client.purge_queue(request)).expect("the queue exists");
+    }
+
+    pub(crate) fn delete_queue(&self) {
+        self.runtime
+            .block_on(self.client.delete_queue(self.topic, self.topic))
+            .expect("the queue is not in use");
+    }
+
     /// Cancels a job of partition 0.
     pub(crate) fn cancel(&self, offset: i64) {
         let request = v1::CancelRequest {

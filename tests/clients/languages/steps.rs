@@ -1,7 +1,8 @@
 //! The list of steps. Each gets a running cluster and a topic name of its own, and leaves all brokers running.
 
 use crate::conformance::{
-    calls, faults, handlers, hosts, jobs, keys, links, logins, outages, owners, poison, schedules, shop,
+    calls, faults, handlers, hosts, jobs, keys, links, logins, named_jobs, outages, owners, poison,
+    schedules, shop,
 };
 use crate::scene::Scene;
 use crate::{examples, packages, stubs};
@@ -23,7 +24,7 @@ const fn long(name: &'static str, run: fn(&mut Scene)) -> Step {
     Step { is_short: false, ..short(name, run) }
 }
 
-pub(crate) const STEPS: [Step; 50] = [
+pub(crate) const STEPS: [Step; 54] = [
     short("create", calls::create),
     short("send", calls::send),
     short("keyed", calls::keyed),
@@ -41,6 +42,8 @@ pub(crate) const STEPS: [Step; 50] = [
     short("elsewhere", jobs::elsewhere),
     short("postpone", jobs::postponing),
     short("deadline", jobs::stop_deadline),
+    short("job-ids", named_jobs::ids),
+    short("job-results", named_jobs::outcomes),
     short("poison", poison::consumer_errors),
     short("large", poison::large_results),
     short("ambient", hosts::ambient_state),
@@ -62,6 +65,8 @@ pub(crate) const STEPS: [Step; 50] = [
     long("standby", outages::switchover),
     short("login", logins::login),
     long("tokens", logins::expiring_tokens),
+    short("job-access", named_jobs::permissions),
+    short("job-waits", named_jobs::waits),
     short("rolling", faults::rolling_restart),
     long("kills", faults::kills),
     long("reboot", faults::reboot),

@@ -29,10 +29,15 @@ fn start_broker(scene: &Scene, dir: &Path) -> (Secured, SigningKey) {
 
 fn command(scene: &Scene, broker: &Secured, name: &str, words: &[&str]) -> Command {
     let mut command = scene.command(name, words);
+    point_at(&mut command, broker);
+    command
+}
+
+/// Makes a driver use this broker instead of the scene's.
+pub(super) fn point_at<'a>(command: &'a mut Command, broker: &Secured) -> &'a mut Command {
     command
         .env("MQ_BROKERS", format!(" http://{}/ ,", broker.mqd.grpc))
-        .env("MQ_CA", broker.certs.join("ca.crt"));
-    command
+        .env("MQ_CA", broker.certs.join("ca.crt"))
 }
 
 /// Replaces the file in one step, so that no program reads half a token.

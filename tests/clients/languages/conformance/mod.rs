@@ -10,6 +10,7 @@ pub(crate) mod keys;
 pub(crate) mod links;
 mod load;
 pub(crate) mod logins;
+pub(crate) mod named_jobs;
 pub(crate) mod outages;
 pub(crate) mod owners;
 pub(crate) mod poison;

@@ -1,5 +1,6 @@
 //! The driver of the Rust library. README.md says what each command does.
 
+mod jobs;
 mod obey;
 mod schedules;
 mod traces;

@@ -1,6 +1,7 @@
 //! The command `obey` of the Rust driver: each task does what the scenario writes to its connection.
 
-use super::{connect_with, producer, traces};
+use super::jobs::Jobs;
+use super::{CONCURRENCY, connect_with, producer, traces};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -29,6 +30,7 @@ struct Program {
     /// By the client's index and the topic.
     producers: Mutex<BTreeMap<(usize, String), Arc<Producer>>>,
     stop: watch::Sender<bool>,
+    jobs: Jobs,
 }
 
 pub(super) async fn run(address: &str) -> Result<(), ClientError> {
@@ -38,8 +40,9 @@ pub(super) async fn run(address: &str) -> Result<(), ClientError> {
     }
     let clients = [connect_with(options.clone()).await?, connect_with(options).await?];
     let stop = watch::Sender::new(false);
+    let jobs = Jobs::new(clients[0].clone());
     let program =
-        Arc::new(Program { address: address.to_owned(), clients, producers: Mutex::default(), stop });
+        Arc::new(Program { address: address.to_owned(), clients, producers: Mutex::default(), stop, jobs });
 
     let _ = program.obey("main".to_owned(), None).await;
     std::process::exit(0)
@@ -49,7 +52,7 @@ fn text(record: &v1::Record) -> String {
     String::from_utf8_lossy(record.value()).into_owned()
 }
 
-fn milliseconds(word: &str) -> Duration {
+pub(super) fn milliseconds(word: &str) -> Duration {
     Duration::from_millis(word.parse().expect("it is a number"))
 }
 
@@ -68,6 +71,11 @@ impl Program {
                 match line.split_once(' ') {
                     Some(("fail", text)) => return Err(text.into()),
                     Some(("postpone", delay)) => return Err(postpone(milliseconds(delay))),
+                    Some(("return", rest)) => {
+                        let (text, count) = rest.split_once(' ').expect("the step has two arguments");
+                        job.expect("this is the handler of a job").set_result(text.repeat(count.parse()?));
+                        return Ok(());
+                    }
                     _ => {}
                 }
                 let words = Vec::from_iter(line.split(' '));
@@ -119,7 +127,10 @@ impl Program {
             ["stop"] => _ = self.stop.send_replace(true),
             ["signal"] => return Ok(cause_name(job().signal.raised().await).to_owned()),
             ["extend", duration] => job().extend(milliseconds(duration)).await?,
-            _ => panic!("there is no step {words:?}"),
+            ["echo", topic] => start(topic, Arc::clone(self).echo(topic.to_owned())),
+            ["id"] => return Ok(job().id().unwrap_or("-").to_owned()),
+            ["progress", text] => job().progress(text),
+            _ => return Ok(self.jobs.reply(words).await),
         }
         Ok("ok".to_owned())
     }
@@ -218,6 +229,15 @@ impl Program {
             let greeting =
                 format!("job {topic} {} {attempt} {} {}", text(&job.record), token.epoch, token.number);
             Arc::clone(&program).obey(greeting, Some(job))
+        };
+        Ok(self.clients[0].work(&topic, [&topic], options, self.stopped(), handler).await?)
+    }
+
+    async fn echo(self: Arc<Self>, topic: String) -> Result<(), RunError> {
+        let options = WorkOptions { concurrency: CONCURRENCY, ..Default::default() };
+        let handler = |job: Job| {
+            job.set_result(text(&job.record));
+            std::future::ready(Ok(()))
         };
         Ok(self.clients[0].work(&topic, [&topic], options, self.stopped(), handler).await?)
     }

@@ -71,6 +71,6 @@ fn describe(info: v1::ScheduleInfo) -> String {
     )
 }
 
-fn epoch_ms(time: Option<Timestamp>) -> i64 {
+pub(super) fn epoch_ms(time: Option<Timestamp>) -> i64 {
     time.map_or(0, |time| time.seconds * 1000 + i64::from(time.nanos / 1_000_000))
 }
