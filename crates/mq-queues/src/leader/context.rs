@@ -158,6 +158,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) commands: CommandsBuilder,
     /// The size of the results in `commands`.
     pub(super) results_bytes: usize,
+    /// The outcomes up to this time must be forgotten early.
+    pub(super) surplus_until_ms: Option<i64>,
     pub(super) locks_left: usize,
     /// Whether the backlogs have [`Limits::full_bytes`].
     pub(super) is_full: bool,
@@ -182,6 +184,7 @@ impl<'a> TurnContext<'a> {
             steady_ms: turn.steady_ms,
             believed_wall_ms: turn.believed_wall_ms,
             image: turn.image,
+            surplus_until_ms: super::outcomes::surplus_until_ms(turn.state, &turn.limits),
             limits: turn.limits,
             commands: CommandsBuilder::default(),
             results_bytes: 0,

@@ -1,7 +1,8 @@
 //! Makes a queue forget the outcomes of jobs: when they are older than `outcome.ttl.ms`, or earlier if they take too much memory.
 
-use super::context::TurnContext;
+use super::context::{Limits, TurnContext};
 use super::queue::Queue;
+use crate::QueueState;
 use mq_model::queues::Change;
 use mq_types::Index;
 
@@ -19,6 +20,16 @@ pub(super) struct Forgetting {
     pub(super) due_ms: Option<i64>,
 }
 
+/// Up to which time all queues must forget their outcomes, because these take too much memory.
+pub(super) fn surplus_until_ms(state: &QueueState, limits: &Limits) -> Option<i64> {
+    if state.jobs.ended_bytes() <= limits.outcomes_bytes_max {
+        return None;
+    }
+    let step_count = state.jobs.outcomes_count() / usize::from(STEP_DIVISOR) / state.queues_count().max(1);
+    let step_end = |queue: u64| state.jobs.ended_in(queue).nth(step_count.min(FORGOTTEN_MAX_COUNT));
+    state.queue_ids().filter_map(step_end).map(|(at_ms, _)| at_ms).min()
+}
+
 pub(super) fn forget_old(queue: &mut Queue, context: &mut TurnContext<'_>) {
     let jobs = &context.state.jobs;
     let ttl_ms = queue.config.outcome_ttl_ms;
@@ -30,11 +41,7 @@ pub(super) fn forget_old(queue: &mut Queue, context: &mut TurnContext<'_>) {
 
     let expired_ms = context.believed_wall_ms.filter(|now_ms| *now_ms >= due_ms).map(|now_ms| now_ms - ttl_ms);
     let expired = times_ms().take(FORGOTTEN_MAX_COUNT).take_while(|at_ms| Some(*at_ms) <= expired_ms);
-    let surplus_count = match jobs.ended_bytes() > context.limits.outcomes_bytes_max {
-        true => jobs.outcomes_count().div_ceil(usize::from(STEP_DIVISOR) * context.state.queues_count()),
-        false => 0,
-    };
-    let surplus = times_ms().take(surplus_count.min(FORGOTTEN_MAX_COUNT));
+    let surplus = times_ms().take_while(|at_ms| Some(*at_ms) <= context.surplus_until_ms);
     if let Some(until_ms) = expired.chain(surplus).max() {
         context.commands.add_for_queue(queue.id, Change::ForgetOutcomes(until_ms));
         queue.forgetting = Forgetting { entry: context.entry, due_ms: None };

@@ -58,7 +58,7 @@ struct Chosen {
 impl Chosen {
     fn answer(self, outcome: &Enqueued) -> impl Iterator<Item = (usize, Enqueued)> {
         let of_other = move |(index, replaces): (usize, bool)| {
-            (index, outcome.clone().map(|job| EnqueuedJob { existed: !replaces, ..job }))
+            (index, outcome.clone().map(|job| EnqueuedJob { existed: job.existed || (!replaces && index > self.index), ..job }))
         };
         self.others.into_iter().map(of_other).chain([(self.index, outcome.clone())])
     }

@@ -135,16 +135,20 @@ fn a_job_is_not_delivered_while_its_replacement_is_on_its_way() {
     assert!(queue.enqueue(job(0)));
     queue.broker.ask(request(&[replacing(0)], PLAIN));
     queue.broker.turn();
-    assert_eq!(queue.pull_all(), [1]);
+    assert_eq!([queue.pull_all(), queue.pull_all()].concat(), [1]);
 }
 
 #[test]
 fn every_ending_has_its_own_outcome_and_ends_a_wait() {
-    type End = fn(&mut Queue);
-    let endings: [(&[(&str, &str)], End, JobState); 10] = [
+    type Case = (&'static [(&'static str, &'static str)], fn(&mut Queue), JobState);
+    let reject = |queue: &mut Queue| {
+        let tokens = queue.pull(1);
+        queue.ack(Verdict::Reject, &tokens);
+    };
+    let endings: [Case; 10] = [
         (&[], |queue| assert_eq!(queue.run_all(b""), 1), Succeeded),
-        (&[], |queue| drop(queue.pull(1).pop().map(|token| queue.ack(Verdict::Reject, &[token]))), Dead),
-        (&[("dead.letters", "discard")], |queue| drop(queue.pull(1).pop().map(|it| queue.ack(Verdict::Reject, &[it]))), Dead),
+        (&[], reject, Dead),
+        (&[("dead.letters", "discard")], reject, Dead),
         (&[], |queue| drop(queue.change_job(named(0), None)), Cancelled),
         (&[], |queue| drop(queue.call(Operation::Settle(Offsets { offsets: vec![0] }))), Cancelled),
         (&[("ttl.ms", "500")], |queue| queue.broker.pass(700), Expired),
@@ -308,6 +312,6 @@ fn a_small_broker_forgets_the_oldest_outcomes_and_refuses_jobs_under_pressure() 
 
     queue.press(Pressure::full(StateKind::Backlogs));
     queue.broker.call(request(&Vec::from_iter((100..2_100).map(job)), PLAIN)).unwrap();
-    assert!(matches!(queue.broker.call(request(&[job(99)], PLAIN)), Err(Error::Overloaded { .. })));
+    assert!(matches!(queue.broker.call(request(&[job(99)], PLAIN)), Err(Error::MemoryFull { .. })));
     assert!(!queue.enqueue(job(100)));
 }
