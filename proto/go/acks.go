@@ -6,8 +6,12 @@ import (
 	mqv1 "mq/v1"
 )
 
-// maxAckTokens keeps a request below 1 MB, even if each token has a reason of its own.
-const maxAckTokens = 1_000
+const (
+	// maxAckTokens keeps a request below 1 MB, even if each token has a reason of its own.
+	maxAckTokens = 1_000
+	// maxAckResultsBytes lets a request cross a slow link before the worker takes the delay for silence.
+	maxAckResultsBytes = 256 << 10
+)
 
 // acks holds a worker's acknowledgements until the broker has answered them.
 type acks struct {
@@ -24,6 +28,8 @@ type ack struct {
 	decision decision
 	// renewal is set if the decision is RENEW.
 	renewal *renewal
+	// result may be set if the decision is ACCEPT.
+	result []byte
 }
 
 func (a *acks) add(ack ack)      { a.unsent = append(a.unsent, ack) }
@@ -34,11 +40,17 @@ func (a *acks) send(send func(*mqv1.WorkRequest)) {
 	// A renewal behind its job's outcome would be refused, and the refusal would be taken for that of the outcome.
 	a.unsent = slices.DeleteFunc(a.unsent, func(ack ack) bool { return ack.renewal != nil && ack.renewal.lock.Err() != nil })
 
-	for chunk := range slices.Chunk(a.unsent, maxAckTokens) {
+	for len(a.unsent) > 0 {
+		chunk := a.takeChunk()
 		a.lastID++
 		request := &mqv1.StreamingAck{CorrelationId: a.lastID}
 		byDecision := map[decision]*mqv1.Ack{}
 		for _, ack := range chunk {
+			if ack.result != nil {
+				request.Acks = append(request.Acks, &mqv1.Ack{Action: ack.decision.action, LockTokens: [][]byte{ack.token}, Result: ack.result})
+				continue
+			}
+
 			message := byDecision[ack.decision]
 			if message == nil {
 				message = ack.decision.message()
@@ -52,6 +64,18 @@ func (a *acks) send(send func(*mqv1.WorkRequest)) {
 		send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Ack{Ack: request}})
 	}
 	a.unsent = nil
+}
+
+// takeChunk removes the unsent acknowledgements of one request.
+func (a *acks) takeChunk() []ack {
+	count := 0
+	for resultsBytes := 0; count < min(len(a.unsent), maxAckTokens) && resultsBytes < maxAckResultsBytes; count++ {
+		resultsBytes += len(a.unsent[count].result)
+	}
+
+	chunk := a.unsent[:count:count]
+	a.unsent = a.unsent[count:]
+	return chunk
 }
 
 // answered takes the result of all requests up to one. It calls settled for each acknowledgement that need not be repeated, with

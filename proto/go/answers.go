@@ -27,7 +27,7 @@ func (w *worker) locked(locked *mqv1.LockedRecords) {
 		}
 
 		job := &lockedJob{
-			lock:    lock{values: w.values, token: delivery.LockToken, renewals: w.renewals, expiresAt: now.Add(hold)},
+			lock:    lock{worker: w, token: delivery.LockToken, expiresAt: now.Add(hold)},
 			beginBy: now.Add(hold / 2),
 		}
 		job.Job = Job{record, int(delivery.Attempt), FencingToken{delivery.FenceEpoch, delivery.FenceNumber}, &job.lock}
@@ -40,9 +40,15 @@ func (w *worker) locked(locked *mqv1.LockedRecords) {
 
 // answer does nothing for a job that was returned at the stop deadline.
 func (w *worker) answer(job *lockedJob, decision decision) {
-	if w.held.remove(job) {
-		w.acks.add(ack{token: job.lock.token, decision: decision})
+	if !w.held.remove(job) {
+		return
 	}
+
+	answer := ack{token: job.lock.token, decision: decision}
+	if decision.action == mqv1.AckAction_ACK_ACTION_ACCEPT {
+		answer.result = job.lock.currentResult()
+	}
+	w.acks.add(answer)
 }
 
 func (w *worker) answerOutcomes() {

@@ -29,6 +29,9 @@ type Client struct {
 	// preferred is the index of the broker at which a request begins.
 	preferred atomic.Int32
 	producer  *producer
+	enqueuer  *enqueuer
+	waits     *waits
+	names     *uniqueNames
 	// ledger has the sends that belong to no handler.
 	ledger ledger
 
@@ -46,6 +49,9 @@ func NewClient(config Config) (*Client, error) {
 	c := &Client{config: config}
 	c.lifetime, c.end = context.WithCancel(context.Background())
 	c.producer = newProducer(c)
+	c.enqueuer = &enqueuer{client: c, topics: map[string]*jobTopic{}}
+	c.waits = &waits{client: c, hasArrivals: make(chan struct{}, 1)}
+	c.names = newUniqueNames()
 	for _, address := range config.Brokers {
 		broker, err := newBroker(address, dialOptions(config))
 		if err != nil {
@@ -79,7 +85,7 @@ func dialOptions(config Config) []grpc.DialOption {
 
 // Close waits for unconfirmed records for up to Config.Timeout, and closes the connections. It returns the first failure of a
 // send outside handlers that neither [Pending.Wait] nor [Client.Flush] has returned. Stop consumers and workers first, or their
-// last records are delivered again.
+// last records are delivered again. Waits for jobs end with [ErrClosed].
 func (c *Client) Close() error {
 	giveUp := time.AfterFunc(c.config.Timeout, c.end)
 	defer giveUp.Stop()

@@ -14,6 +14,8 @@
 //	}
 //	return client.Work(ctx, mq.WorkConfig{Group: "mailers", Topics: []string{"mails"}, Concurrency: 8}, deliver)
 //
+// [Client.Enqueue] returns a handle with a job's status and result, and [Client.Call] waits for that result.
+//
 // The package mq/v1 has the generated stubs for all other calls, which can use [Client.Conn]. The package mq/mqtest starts a
 // broker for a test, and the module mq/mqotel adds OpenTelemetry tracing.
 package mq

@@ -34,6 +34,8 @@ const (
 	ErrOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
 	// ErrLockLost means that a job is no longer locked for its handler.
 	ErrLockLost Reason = "LOCK_LOST"
+	// ErrJobNotPending means that a job cannot be rescheduled, because it is running, has ended or is unknown.
+	ErrJobNotPending Reason = "JOB_NOT_PENDING"
 	// ErrOutcomeUnknown matches every error after which the records may have been stored, whatever its own reason.
 	ErrOutcomeUnknown Reason = "OUTCOME_UNKNOWN"
 	// ErrClosed means that the client was closed.

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// A SendHook is called before each record of Send, SendAsync, SendOnce, SendAtomic and Process, with the sender's goroutine
-// and context. It gets a copy of the record whose headers it may change; see [Record.SetHeader].
+// A SendHook is called before each record of Send, SendAsync, SendOnce, SendAtomic, Enqueue, Call and Process, with the sender's
+// goroutine and context. It gets a copy of the record whose headers it may change; see [Record.SetHeader].
 //
 // If the hook returns a function, that is called once with the outcome, before the sender learns it, and possibly in another
 // goroutine. A failure does not count as handled by that.

@@ -1,6 +1,7 @@
 package mq
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +10,12 @@ import (
 	"time"
 
 	mqv1 "mq/v1"
+)
+
+const (
+	jobIDHeader = "mq-job-id"
+	// maxResultBytes is one more than a broker keeps, so that it can tell that a result was too large.
+	maxResultBytes = 64<<10 + 1
 )
 
 // The results of [context.Cause] when a job's context ends while its handler runs.
@@ -43,6 +50,21 @@ func (t FencingToken) Compare(other FencingToken) int {
 	return cmp.Or(cmp.Compare(t.Epoch, other.Epoch), cmp.Compare(t.Number, other.Number))
 }
 
+// ID returns the ID with which the job was enqueued, or "" if it has none.
+func (j Job) ID() string { return string(j.Header(jobIDHeader)) }
+
+// SetResult copies the value that [Client.Call] and [JobHandle.Result] return if the handler then accepts the job. Nil stands for
+// none. Only a job with an ID keeps a result. Beyond 64 KiB, the job still succeeds, but its callers get a [*JobFailedError].
+func (j Job) SetResult(result []byte) {
+	if j.lock == nil || j.Header(jobIDHeader) == nil {
+		return
+	}
+
+	j.lock.mu.Lock()
+	defer j.lock.mu.Unlock()
+	j.lock.result = bytes.Clone(result[:min(len(result), maxResultBytes)])
+}
+
 // Deadline returns when the job times out, unless it is extended. The job's context has no deadline, because that could not
 // move.
 func (j Job) Deadline() time.Time {
@@ -67,10 +89,10 @@ func (j Job) Extend(ctx context.Context, duration time.Duration) error {
 
 	request := &renewal{lock: j.lock, duration: duration, result: make(chan *Error, 1)}
 	decision := decision{action: mqv1.AckAction_ACK_ACTION_RENEW, hasDelay: true, delayMs: durationMs}
-	renewals := j.lock.renewals
+	renewals := j.lock.worker.renewals
 	for j.lock.Err() == nil {
 		select {
-		case renewals <- ack{j.lock.token, decision, request}:
+		case renewals <- ack{token: j.lock.token, decision: decision, renewal: request}:
 			renewals = nil
 		case err := <-request.result:
 			if j.lock.Err() == nil {
@@ -96,16 +118,18 @@ type renewal struct {
 // A lock is the context of one delivery, which ends when the handler is signalled or has returned. Most handlers never wait
 // for it, so the cancellable context behind it is made on first use.
 type lock struct {
-	// values is the context of Work, without its cancellation.
-	values   context.Context
-	token    []byte
-	renewals chan<- ack
+	worker *worker
+	token  []byte
 
 	mu          sync.Mutex
 	expiresAt   time.Time
 	cause       error
 	cancellable context.Context
 	cancel      context.CancelCauseFunc
+	result      []byte
+	// progress is the latest text. isReporting is set while a goroutine sends it.
+	progress    *string
+	isReporting bool
 }
 
 func (l *lock) Deadline() (time.Time, bool) { return time.Time{}, false }
@@ -128,7 +152,7 @@ func (l *lock) context() context.Context {
 	defer l.mu.Unlock()
 
 	if l.cancellable == nil {
-		l.cancellable, l.cancel = context.WithCancelCause(l.values)
+		l.cancellable, l.cancel = context.WithCancelCause(l.worker.values)
 		if l.cause != nil {
 			l.cancel(l.cause)
 		}
@@ -153,6 +177,12 @@ func (l *lock) endCause() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.cause
+}
+
+func (l *lock) currentResult() []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.result
 }
 
 func (l *lock) deadline() time.Time {

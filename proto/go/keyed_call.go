@@ -83,7 +83,7 @@ func (c *keyedCall) run(ctx context.Context) *Error {
 		return invalid("the idempotency key %q is not UTF-8", c.message.IdempotencyKey)
 	}
 	deadline := time.Now().Add(c.producer.client.config.Timeout)
-	if err := c.reserve(ctx, deadline); err != nil {
+	if err := c.producer.reserve(ctx, c.shareBytes, deadline); err != nil {
 		return err
 	}
 	defer func() {
@@ -99,25 +99,6 @@ func (c *keyedCall) run(ctx context.Context) *Error {
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	return c.retry.repeat(ctx, limited, err, func() *Error { return c.attempt(limited, time.Time{}) })
-}
-
-// reserve waits for room in the buffer.
-func (c *keyedCall) reserve(ctx context.Context, deadline time.Time) *Error {
-	room := c.producer.room
-	if ctx.Err() == nil && room.TryAcquire(c.shareBytes) {
-		return nil
-	}
-
-	limited, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	if room.Acquire(limited, c.shareBytes) == nil {
-		return nil
-	}
-	if ctx.Err() != nil {
-		return contextError(ctx, nil)
-	}
-	message := "the buffer of unconfirmed records has stayed full; send less, or raise BufferBytes"
-	return &Error{Reason: errDeadlineExceeded, Message: message, Transient: true}
 }
 
 // attempt gives up when ctx ends, or else at the deadline unless that is zero.

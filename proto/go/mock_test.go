@@ -50,6 +50,8 @@ type mockCluster struct {
 	offsets                                 map[string]int64
 	lastProducerID                          int64
 	requestsCount, openCount, mostOpenCount int
+
+	mockJobs
 }
 
 type manyStream = grpc.ServerStreamingServer[mqv1.ProduceManyResponse]
@@ -57,6 +59,7 @@ type manyStream = grpc.ServerStreamingServer[mqv1.ProduceManyResponse]
 type mockBroker struct {
 	mqv1.UnimplementedProducerServiceServer
 	mqv1.UnimplementedAdminServiceServer
+	mqv1.UnimplementedJobServiceServer
 	*mockCluster
 	index int
 }
@@ -66,6 +69,7 @@ func startMock(t *testing.T, partitionsCount int32, config Config) (*mockCluster
 	cluster := &mockCluster{partitionsCount: partitionsCount, link: make(chan struct{}, 1)}
 	cluster.logs = map[int32][]string{}
 	cluster.offsets = map[string]int64{}
+	cluster.breakStream = make(chan struct{})
 	if config.Brokers == nil {
 		config.Brokers = []string{"a"}
 	}
@@ -81,6 +85,7 @@ func startMock(t *testing.T, partitionsCount int32, config Config) (*mockCluster
 		mock := &mockBroker{mockCluster: cluster, index: index}
 		mqv1.RegisterProducerServiceServer(server, mock)
 		mqv1.RegisterAdminServiceServer(server, mock)
+		mqv1.RegisterJobServiceServer(server, mock)
 		go server.Serve(listener)
 		t.Cleanup(server.Stop)
 

@@ -116,6 +116,24 @@ func (p *producer) admit(ctx context.Context, name string, entry *queued) *Error
 	return nil
 }
 
+// reserve waits for room in the buffer, for a call that ends at a deadline.
+func (p *producer) reserve(ctx context.Context, shareBytes int64, deadline time.Time) *Error {
+	if ctx.Err() == nil && p.room.TryAcquire(shareBytes) {
+		return nil
+	}
+
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if p.room.Acquire(limited, shareBytes) == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return contextError(ctx, nil)
+	}
+	message := "the buffer of unconfirmed records has stayed full; send less, or raise BufferBytes"
+	return &Error{Reason: errDeadlineExceeded, Message: message, Transient: true}
+}
+
 // share is a record's part of the buffer. A record that is larger than the buffer takes all of it.
 func (p *producer) share(sizeBytes int64) int64 {
 	return min(sizeBytes, p.client.config.BufferBytes)

@@ -95,6 +95,15 @@ func (r *retry) attempt(ctx context.Context, method string, request, response an
 }
 
 func (r *retry) invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) *Error {
+	err := r.exchange(ctx, method, request, response, options...)
+	if err == nil {
+		r.succeeded()
+	}
+	return err
+}
+
+// exchange is invoke for a response whose items may have failed. After a response, the caller calls succeeded or failed.
+func (r *retry) exchange(ctx context.Context, method string, request, response any, options ...grpc.CallOption) *Error {
 	ctx, broker, refused := r.begin(ctx)
 	if refused != nil {
 		return r.failed(refused)
@@ -116,7 +125,6 @@ func (r *retry) invoke(ctx context.Context, method string, request, response any
 	if err := conn.Invoke(ctx, method, request, response, options...); err != nil {
 		return r.failed(statusError(broker.address, err, trailers, reached.Addr != nil))
 	}
-	r.succeeded()
 	return nil
 }
 

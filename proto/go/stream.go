@@ -24,7 +24,9 @@ type stream[Request, Response any] struct {
 	responses chan *Response
 	// err says why the stream has ended, once responses is closed. A regular end is a transient error too.
 	err *Error
-	// call may be used once a response has arrived.
+	// opened is closed when the first request has been sent.
+	opened chan struct{}
+	// call may be used once opened is closed or a response has arrived.
 	call   grpc.ClientStream
 	retry  *retry
 	cancel context.CancelCauseFunc
@@ -34,7 +36,7 @@ type stream[Request, Response any] struct {
 func openStream[Request, Response any](retry *retry, method string, first *Request, headers ...string) *stream[Request, Response] {
 	ctx, cancel := context.WithCancelCause(metadata.AppendToOutgoingContext(retry.client.lifetime, headers...))
 	retry.connection.Store(nil)
-	s := &stream[Request, Response]{responses: make(chan *Response), retry: retry, cancel: cancel}
+	s := &stream[Request, Response]{responses: make(chan *Response), opened: make(chan struct{}), retry: retry, cancel: cancel}
 	go func() {
 		defer cancel(nil)
 		defer close(s.responses)
@@ -51,6 +53,7 @@ func (s *stream[Request, Response]) receive(ctx context.Context, retry *retry, m
 	}
 	s.call = call
 	s.send(first)
+	close(s.opened)
 
 	address := retry.client.brokers[retry.broker].address
 	for {

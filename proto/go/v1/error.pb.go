@@ -70,6 +70,7 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_QUEUE         ErrorReason = 62 // [NOT_FOUND]
 	ErrorReason_ERROR_REASON_QUEUE_IN_USE          ErrorReason = 63 // [FAILED_PRECONDITION] the queue's consumers are in the way
 	ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE      ErrorReason = 64 // [NOT_FOUND]
+	ErrorReason_ERROR_REASON_JOB_NOT_PENDING       ErrorReason = 65 // [FAILED_PRECONDITION] the job is running, has ended or is unknown
 	ErrorReason_ERROR_REASON_UNKNOWN_USER          ErrorReason = 70 // [NOT_FOUND: user]
 	ErrorReason_ERROR_REASON_USER_EXISTS           ErrorReason = 71 // [ALREADY_EXISTS]
 	ErrorReason_ERROR_REASON_UNKNOWN_ROLE          ErrorReason = 72 // [NOT_FOUND: role]
@@ -121,6 +122,7 @@ var (
 		62: "ERROR_REASON_UNKNOWN_QUEUE",
 		63: "ERROR_REASON_QUEUE_IN_USE",
 		64: "ERROR_REASON_UNKNOWN_SCHEDULE",
+		65: "ERROR_REASON_JOB_NOT_PENDING",
 		70: "ERROR_REASON_UNKNOWN_USER",
 		71: "ERROR_REASON_USER_EXISTS",
 		72: "ERROR_REASON_UNKNOWN_ROLE",
@@ -169,6 +171,7 @@ var (
 		"ERROR_REASON_UNKNOWN_QUEUE":          62,
 		"ERROR_REASON_QUEUE_IN_USE":           63,
 		"ERROR_REASON_UNKNOWN_SCHEDULE":       64,
+		"ERROR_REASON_JOB_NOT_PENDING":        65,
 		"ERROR_REASON_UNKNOWN_USER":           70,
 		"ERROR_REASON_USER_EXISTS":            71,
 		"ERROR_REASON_UNKNOWN_ROLE":           72,
@@ -299,7 +302,7 @@ const file_mq_v1_error_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x05 \x01(\x05R\fretryAfterMs\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\x80\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xa2\f\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_INVALID_REQUEST\x10\x01\x12 \n" +
@@ -343,7 +346,8 @@ const file_mq_v1_error_proto_rawDesc = "" +
 	"\x17ERROR_REASON_QUEUE_FULL\x10=\x12\x1e\n" +
 	"\x1aERROR_REASON_UNKNOWN_QUEUE\x10>\x12\x1d\n" +
 	"\x19ERROR_REASON_QUEUE_IN_USE\x10?\x12!\n" +
-	"\x1dERROR_REASON_UNKNOWN_SCHEDULE\x10@\x12\x1d\n" +
+	"\x1dERROR_REASON_UNKNOWN_SCHEDULE\x10@\x12 \n" +
+	"\x1cERROR_REASON_JOB_NOT_PENDING\x10A\x12\x1d\n" +
 	"\x19ERROR_REASON_UNKNOWN_USER\x10F\x12\x1c\n" +
 	"\x18ERROR_REASON_USER_EXISTS\x10G\x12\x1d\n" +
 	"\x19ERROR_REASON_UNKNOWN_ROLE\x10H\x12\x1c\n" +

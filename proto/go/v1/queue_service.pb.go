@@ -398,9 +398,12 @@ type Ack struct {
 	Action     AckAction              `protobuf:"varint,2,opt,name=action,proto3,enum=mq.v1.AckAction" json:"action,omitempty"`
 	// With RELEASE, the time until the next delivery; with RENEW, how long the lock lasts from now on. Absent: as the
 	// queue's configs say. Other actions refuse a delay.
-	DelayMs       *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                            // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
-	PostponeMs    int64  `protobuf:"varint,5,opt,name=postpone_ms,json=postponeMs,proto3" json:"postpone_ms,omitempty"` // with POSTPONE, the time until the next delivery, of any length; other actions refuse it
+	DelayMs    *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	Reason     string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                            // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
+	PostponeMs int64  `protobuf:"varint,5,opt,name=postpone_ms,json=postponeMs,proto3" json:"postpone_ms,omitempty"` // with POSTPONE, the time until the next delivery, of any length; other actions refuse it
+	// With ACCEPT and one token: the job's result, which is kept if the record has the header mq-job-id. Beyond 65,536 bytes
+	// the job succeeds with an error instead of a result, so 65,537 bytes of a larger one are enough.
+	Result        []byte `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +471,13 @@ func (x *Ack) GetPostponeMs() int64 {
 		return x.PostponeMs
 	}
 	return 0
+}
+
+func (x *Ack) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
 }
 
 // Acks that have failed for the same reason. LOCK_LOST: another worker may have got the records.
@@ -3379,7 +3389,7 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\vredelivered\x18\x04 \x01(\bR\vredelivered\x12\x1f\n" +
 	"\vfence_epoch\x18\x05 \x01(\x03R\n" +
 	"fenceEpoch\x12!\n" +
-	"\ffence_number\x18\x06 \x01(\x03R\vfenceNumber\"\xb6\x01\n" +
+	"\ffence_number\x18\x06 \x01(\x03R\vfenceNumber\"\xde\x01\n" +
 	"\x03Ack\x12\x1f\n" +
 	"\vlock_tokens\x18\x01 \x03(\fR\n" +
 	"lockTokens\x12(\n" +
@@ -3387,8 +3397,10 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x03 \x01(\x05H\x00R\adelayMs\x88\x01\x01\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vpostpone_ms\x18\x05 \x01(\x03R\n" +
-	"postponeMsB\v\n" +
-	"\t_delay_ms\"U\n" +
+	"postponeMs\x12\x1b\n" +
+	"\x06result\x18\x06 \x01(\fH\x01R\x06result\x88\x01\x01B\v\n" +
+	"\t_delay_msB\t\n" +
+	"\a_result\"U\n" +
 	"\n" +
 	"AckFailure\x12\x1f\n" +
 	"\vlock_tokens\x18\x01 \x03(\fR\n" +

@@ -3,6 +3,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -232,6 +233,10 @@ func obey(ctx context.Context, greeting string, job mq.Job) error {
 			return errors.New(rest)
 		case "postpone":
 			return mq.Postpone(milliseconds(rest))
+		case "return":
+			text, count, _ := strings.Cut(rest, " ")
+			job.SetResult([]byte(strings.Repeat(text, must(strconv.Atoi(count)))))
+			return nil
 		default:
 			fmt.Fprintln(conn, perform(ctx, job, step, strings.Fields(rest)))
 		}
@@ -285,10 +290,145 @@ func perform(ctx context.Context, job mq.Job, step string, words []string) strin
 		}[context.Cause(ctx)]
 	case "extend":
 		return reply(job.Extend(ctx, milliseconds(words[0])))
+	case "id":
+		return cmp.Or(job.ID(), "-")
+	case "progress":
+		job.Progress(words[0])
+	case "echo":
+		go func() { printEnd(words[0], echo(words[0])) }()
 	default:
-		log.Fatal("unknown step ", step)
+		answer, err := performJobStep(ctx, step, words)
+		return jobReply(answer, err)
 	}
 	return "ok"
+}
+
+// latestJob is the handle that "^" stands for.
+var latestJob struct {
+	sync.Mutex
+	handle mq.JobHandle
+}
+
+func performJobStep(ctx context.Context, step string, words []string) (string, error) {
+	if step == "wait" || step == "result" || step == "call" {
+		limited, cancel := context.WithTimeout(ctx, milliseconds(words[2]))
+		defer cancel()
+		ctx = limited
+	}
+
+	switch step {
+	case "enqueue":
+		return enqueue(ctx, words)
+	case "status":
+		job := jobHandle(words)
+		if len(words) > 2 {
+			job = job.InGroup(words[2])
+		}
+		status, err := job.Status(ctx)
+		return statusText(status), err
+	case "wait":
+		status, err := jobHandle(words).Wait(ctx)
+		return statusText(status), err
+	case "result":
+		result, err := jobHandle(words).Result(ctx)
+		return resultText(result), err
+	case "call":
+		result, err := client.Call(ctx, words[0], mq.Record{Value: []byte(words[1])})
+		return resultText(result), err
+	case "calls":
+		return callMany(ctx, words[0], must(strconv.Atoi(words[1]))), nil
+	case "cancel":
+		isCancelled, err := jobHandle(words).Cancel(ctx)
+		return fmt.Sprint(isCancelled), err
+	case "reschedule":
+		return "ok", jobHandle(words).Reschedule(ctx, milliseconds(words[2]))
+	default:
+		return "", fmt.Errorf("unknown step %s", step)
+	}
+}
+
+func jobReply(answer string, err error) string {
+	if failed, ok := errors.AsType[*mq.JobFailedError](err); ok {
+		return "failed JOB_FAILED " + statusText(failed.Status)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "failed TIMEOUT"
+	}
+	if err != nil {
+		return reply(err)
+	}
+	return answer
+}
+
+func jobHandle(words []string) mq.JobHandle {
+	if words[1] != "^" {
+		return client.Job(words[0], words[1])
+	}
+	latestJob.Lock()
+	defer latestJob.Unlock()
+	return latestJob.handle
+}
+
+func enqueue(ctx context.Context, words []string) (string, error) {
+	var options []mq.JobOption
+	if words[1] != "-" {
+		options = append(options, mq.WithID(words[1]))
+	}
+	if delay := milliseconds(words[3]); delay > 0 {
+		options = append(options, mq.WithDelay(delay))
+	}
+	if len(words) > 4 {
+		options = append(options, mq.WithReplace())
+	}
+
+	job, err := client.Enqueue(ctx, words[0], mq.Record{Value: []byte(words[2])}, options...)
+	if err != nil {
+		return "", err
+	}
+	latestJob.Lock()
+	defer latestJob.Unlock()
+	latestJob.handle = job
+	return fmt.Sprint(job.Partition, job.Offset, job.Existed), nil
+}
+
+func callMany(ctx context.Context, topic string, count int) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	matches := make(chan struct{}, count)
+	var callers sync.WaitGroup
+	for number := range count {
+		callers.Go(func() {
+			value := strconv.Itoa(number)
+			if result, err := client.Call(ctx, topic, mq.Record{Value: []byte(value)}); err != nil {
+				log.Print(err)
+			} else if string(result) == value {
+				matches <- struct{}{}
+			}
+		})
+	}
+	callers.Wait()
+	return strconv.Itoa(len(matches))
+}
+
+func echo(topic string) error {
+	config := mq.WorkConfig{Group: topic, Topics: []string{topic}, Concurrency: 4}
+	return client.Work(running, config, func(_ context.Context, job mq.Job) error {
+		job.SetResult(job.Value)
+		return nil
+	})
+}
+
+func statusText(s mq.JobStatus) string {
+	return fmt.Sprintf("%s|%d|%d|%s|%s|%d|%s|%s",
+		s.State, s.Position.Offset, s.Attempt, s.Worker, s.Progress, epochMs(s.DueAt), resultText(s.Result), s.Error)
+}
+
+func resultText(result []byte) string {
+	if result == nil {
+		return "none"
+	}
+	return "=" + string(result)
 }
 
 // runCaller has a context like that of a web request.
