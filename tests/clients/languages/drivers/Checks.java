@@ -21,6 +21,8 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
 import mq.client.Job;
+import mq.client.JobOptions;
+import mq.client.JobStatus;
 import mq.client.Message;
 import mq.client.MqClient;
 import mq.client.MqException;
@@ -78,14 +80,18 @@ class Checks {
         manyFailuresAreCountedExactly(client);
         interruptStaysWithItsJob(client);
         abandonedHandlerLetsProgramExit(client);
+        largeResultsArrive(client);
+        interruptEndsOnlyItsOwnWait(client);
       }
       expiredWaitHandlesNothing();
       closeReportsFailuresOfEndedThreads();
       hooksSeeEverySend();
       keyedCallsShareOneRequest();
       abandonedKeyedCallIsNotSent();
+      unconfirmedCallTimesOut();
     }
     requestsAreSplitToTheBrokersLimit();
+    jobsShareRequestsAndFailAlone();
   }
 
   static MqClient.Builder builder() {
@@ -262,7 +268,12 @@ class Checks {
   /** Starts a keyed call on a new thread, and returns when the call waits for its outcome. */
   static FutureTask<String> beginKeyedCall(
       MqClient client, String key, String topic, Message message) {
-    var task = new FutureTask<>(() -> outcome(() -> client.sendOnce(key, topic, message)));
+    return begin(() -> outcome(() -> client.sendOnce(key, topic, message)));
+  }
+
+  /** Returns when the call is blocked or has ended. */
+  static FutureTask<String> begin(Callable<String> call) {
+    var task = new FutureTask<>(call);
     var thread = new Thread(task);
     thread.start();
     while (thread.getState() != Thread.State.TIMED_WAITING && !task.isDone()) {
@@ -341,6 +352,88 @@ class Checks {
         expect(expected, sends.get(number).join());
       }
     }
+  }
+
+  /** The first requests wait for their token, so that the later jobs share one with a large job. */
+  static void jobsShareRequestsAndFailAlone() throws Exception {
+    final int count = 64;
+    var gate = new CompletableFuture<String>();
+    var requestsCount = new AtomicInteger();
+    Callable<String> token =
+        () -> {
+          requestsCount.incrementAndGet();
+          return gate.get();
+        };
+    try (var broker = TestBroker.start(Map.of("limits.request_bytes_max", "64KiB"));
+        var admin = MqClient.builder().brokers(broker.address()).build();
+        var client = MqClient.builder().brokers(broker.address()).token(token).build()) {
+      admin.createTopic("jobs", 1);
+      admin.createQueue("g", "jobs", Map.of());
+      List<FutureTask<String>> calls = new ArrayList<>();
+      for (int number = 0; number < count; number++) {
+        var message = number == count / 2 ? Message.of(new byte[200_000]) : MESSAGE;
+        var options = JobOptions.id("job" + number);
+        calls.add(begin(() -> outcome(() -> client.enqueue("jobs", message, options))));
+      }
+      gate.complete("token");
+
+      for (int number = 0; number < count; number++) {
+        expect(number == count / 2 ? "BATCH_TOO_LARGE" : "ok", calls.get(number).get());
+      }
+      expect(true, requestsCount.get() < count / 2);
+      expect(count - 1L, admin.send("jobs", MESSAGE).join().offset());
+    }
+  }
+
+  /** The timeout of a call also covers its enqueueing. */
+  static void unconfirmedCallTimesOut() {
+    var gate = new CompletableFuture<String>();
+    try (var client = builder().token(gate::get).build()) {
+      client.call(ACCEPTING, MESSAGE, Duration.ofMillis(100));
+      throw new AssertionError("the call has not waited for its token");
+    } catch (TimeoutException error) {
+      expect("DEADLINE_EXCEEDED", ((MqException) error.getCause()).reason());
+    } finally {
+      gate.complete("token");
+    }
+  }
+
+  /** The results are equal, and together exceed one request. Each needs an Ack of its own. */
+  static void largeResultsArrive(MqClient client) throws Exception {
+    final int count = 40;
+    final String result = "x".repeat(64 << 10);
+    client.createTopic("large", 1);
+    client.createQueue("g", "large", Map.of());
+    var jobs =
+        IntStream.range(0, count)
+            .mapToObj(number -> client.enqueue("large", MESSAGE, JobOptions.id("job" + number)))
+            .toList();
+
+    var worker = client.worker("g", "large").concurrency(count).start(job -> job.setResult(result));
+    for (var job : jobs) {
+      expect(true, result.equals(job.await(Duration.ofSeconds(PATIENCE_SECONDS)).resultText()));
+    }
+    worker.close();
+  }
+
+  static void interruptEndsOnlyItsOwnWait(MqClient client) throws Exception {
+    var patience = Duration.ofSeconds(PATIENCE_SECONDS);
+    client.createTopic("awaited", 1);
+    client.createQueue("g", "awaited", Map.of());
+    var job = client.enqueue("awaited", MESSAGE, JobOptions.id("a"));
+    final var other = begin(() -> job.await(patience).state().name());
+
+    Thread.currentThread().interrupt();
+    try {
+      job.await(patience);
+      throw new AssertionError("the wait has ignored its interrupt");
+    } catch (MqException error) {
+      expect("CANCELLED true", error.reason() + " " + Thread.interrupted());
+    }
+
+    expect(true, job.cancel());
+    expect("CANCELLED", other.get());
+    expect(JobStatus.State.CANCELLED, job.await(Duration.ZERO).state());
   }
 
   static void closeReportsFailuresOfEndedThreads() throws Exception {

@@ -15,9 +15,17 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
+import java.util.Objects;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import mq.client.Job;
+import mq.client.JobFailedException;
+import mq.client.JobHandle;
+import mq.client.JobOptions;
+import mq.client.JobStatus;
 import mq.client.Message;
 import mq.client.MqClient;
 import mq.client.MqException;
@@ -37,6 +45,9 @@ class Remote implements AutoCloseable {
   static URI scenario;
   static MqClient client;
   static MqClient otherClient;
+
+  /** The handle that "^" stands for. */
+  static volatile JobHandle latestJob;
 
   final Socket socket = new Socket(scenario.getHost(), scenario.getPort());
   final BufferedReader lines =
@@ -72,6 +83,11 @@ class Remote implements AutoCloseable {
   static void obey(String greeting, Job job) throws IOException {
     try (var remote = new Remote(greeting)) {
       for (String line = remote.lines.readLine(); line != null; line = remote.lines.readLine()) {
+        if (line.startsWith("return ")) {
+          String[] words = line.split(" ");
+          job.setResult(words[1].repeat(Integer.parseInt(words[2])));
+          return;
+        }
         remote.write(reply(line, job));
       }
     }
@@ -111,6 +127,8 @@ class Remote implements AutoCloseable {
       case "process" -> process(words[1], words[2]);
       case "stop" -> subscriptions.forEach(it -> new Thread(() -> stop(it)).start());
       case "extend" -> job.extend(milliseconds(words[1]));
+      case "progress" -> job.progress(words[1]);
+      case "echo" -> echo(words[1]);
       case "fail" -> throw new IllegalStateException(line.substring("fail ".length()));
       case "postpone" -> throw new PostponeException(milliseconds(words[1]));
       default -> {
@@ -129,8 +147,95 @@ class Remote implements AutoCloseable {
       case "trace" -> Span.current().getSpanContext().getTraceId();
       case "broker" -> startBroker();
       case "signal" -> awaitSignal(job);
-      default -> throw new IllegalArgumentException(words[0]);
+      case "id" -> Objects.requireNonNullElse(job.id(), "-");
+      default -> jobReply(words);
     };
+  }
+
+  static String jobReply(String[] words) {
+    try {
+      return jobStep(words);
+    } catch (JobFailedException error) {
+      return "failed JOB_FAILED " + describe(error.status());
+    } catch (TimeoutException error) {
+      return "failed TIMEOUT";
+    } catch (IllegalArgumentException error) {
+      return "failed INVALID_REQUEST";
+    }
+  }
+
+  static String jobStep(String[] words) throws TimeoutException {
+    return switch (words[0]) {
+      case "enqueue" -> enqueue(words);
+      case "status" ->
+          describe(
+              words.length > 3 ? handle(words).inGroup(words[3]).status() : handle(words).status());
+      case "wait" -> describe(handle(words).await(milliseconds(words[3])));
+      case "result" -> describe(handle(words).result(milliseconds(words[3])));
+      case "call" -> describe(client.call(words[1], Message.of(words[2]), milliseconds(words[3])));
+      case "calls" -> callMany(words[1], Integer.parseInt(words[2]));
+      case "cancel" -> String.valueOf(handle(words).cancel());
+      case "reschedule" -> {
+        handle(words).reschedule(milliseconds(words[3]));
+        yield "ok";
+      }
+      default -> throw new UnsupportedOperationException(words[0]);
+    };
+  }
+
+  static JobHandle handle(String[] words) {
+    return words[2].equals("^") ? latestJob : client.job(words[1], words[2]);
+  }
+
+  static String enqueue(String[] words) {
+    var message = Message.builder().value(words[3]);
+    if (!words[4].equals("0")) {
+      message.delay(milliseconds(words[4]));
+    }
+    var options = words[2].equals("-") ? JobOptions.unnamed() : JobOptions.id(words[2]);
+
+    var job =
+        client.enqueue(words[1], message.build(), words.length > 5 ? options.replace() : options);
+    latestJob = job;
+    return job.position().partition() + " " + job.position().offset() + " " + job.existed();
+  }
+
+  static String callMany(String topic, int count) {
+    var matchesCount = new AtomicInteger();
+    try (var callers = Executors.newVirtualThreadPerTaskExecutor()) {
+      for (int number = 0; number < count; number++) {
+        String value = String.valueOf(number);
+        callers.execute(
+            () -> {
+              if (jobReply(new String[] {"call", topic, value, "60000"}).equals("=" + value)) {
+                matchesCount.incrementAndGet();
+              }
+            });
+      }
+    }
+    return matchesCount.toString();
+  }
+
+  static void echo(String topic) {
+    var worker = client.worker(topic, topic).concurrency(4);
+    watch(topic, worker.start(job -> job.setResult(job.message().value())));
+  }
+
+  static String describe(JobStatus status) {
+    return "%s|%d|%d|%s|%s|%d|%s|%s"
+        .formatted(
+            status.state(),
+            status.position().offset(),
+            status.attempt(),
+            status.worker(),
+            status.progress(),
+            status.dueAt() == null ? 0 : status.dueAt().toEpochMilli(),
+            describe(status.result()),
+            status.error());
+  }
+
+  static String describe(byte[] result) {
+    return result == null ? "none" : "=" + new String(result, StandardCharsets.UTF_8);
   }
 
   static Duration milliseconds(String number) {

@@ -27,6 +27,9 @@ final class Acks {
   /** The broker's limit for one request. */
   private static final int TOKENS_MAX = 10_000;
 
+  /** Lets a request cross a slow link before the worker takes the delay for silence. */
+  private static final int RESULTS_BYTES_MAX = 256 << 10;
+
   private List<Entry> unsent = new ArrayList<>();
 
   /** The requests in flight, oldest first. */
@@ -60,6 +63,11 @@ final class Acks {
     return decision
         .setAction(isRejected ? AckAction.ACK_ACTION_REJECT : AckAction.ACK_ACTION_RELEASE)
         .build();
+  }
+
+  /** The result may be null. */
+  static Ack accept(ByteString result) {
+    return result == null ? ACCEPT : ACCEPT.toBuilder().setResult(result).build();
   }
 
   static Ack postpone(long delayMs) {
@@ -96,19 +104,34 @@ final class Acks {
 
   void send(Consumer<WorkRequest> stream) {
     unsent.removeIf(it -> it.isRenewal() && it.renewed.isDone());
-    for (int first = 0; first < unsent.size(); first += TOKENS_MAX) {
-      List<Entry> entries =
-          List.copyOf(unsent.subList(first, Math.min(first + TOKENS_MAX, unsent.size())));
-      Map<Ack, Ack.Builder> byDecision = new HashMap<>();
-      entries.forEach(
-          it -> byDecision.computeIfAbsent(it.decision, Ack::toBuilder).addLockTokens(it.token));
+    for (int first = 0; first < unsent.size(); ) {
+      List<Entry> entries = List.copyOf(unsent.subList(first, endOfRequest(first)));
+      first += entries.size();
 
       var request = StreamingAck.newBuilder().setCorrelationId(++lastId);
+      Map<Ack, Ack.Builder> byDecision = new HashMap<>();
+      for (Entry entry : entries) {
+        if (entry.decision.hasResult()) {
+          request.addAcks(entry.decision.toBuilder().addLockTokens(entry.token));
+        } else {
+          byDecision.computeIfAbsent(entry.decision, Ack::toBuilder).addLockTokens(entry.token);
+        }
+      }
       byDecision.values().forEach(request::addAcks);
       sent.add(new Request(lastId, entries));
       stream.accept(WorkRequest.newBuilder().setAck(request).build());
     }
     unsent.clear();
+  }
+
+  /** Returns the index after the last unsent entry that shares a request with the first. */
+  private int endOfRequest(int first) {
+    int limit = Math.min(first + TOKENS_MAX, unsent.size());
+    int end = first;
+    for (int resultsBytes = 0; end < limit && resultsBytes < RESULTS_BYTES_MAX; end++) {
+      resultsBytes += unsent.get(end).decision.getResult().size();
+    }
+    return end;
   }
 
   /**
@@ -142,7 +165,9 @@ final class Acks {
 
   /** A job that was to be delivered again does not need its lock any more. */
   private static boolean isHarmless(Ack decision, MqException error) {
-    boolean isFinal = decision == ACCEPT || decision.getAction() == AckAction.ACK_ACTION_REJECT;
+    AckAction action = decision.getAction();
+    boolean isFinal =
+        action == AckAction.ACK_ACTION_ACCEPT || action == AckAction.ACK_ACTION_REJECT;
     return decision == RETURN || (!isFinal && error.is("LOCK_LOST"));
   }
 

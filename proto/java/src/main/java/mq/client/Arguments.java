@@ -1,5 +1,6 @@
 package mq.client;
 
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 
@@ -8,7 +9,19 @@ final class Arguments {
   static final Duration SHORTEST = Duration.ofMillis(1);
   static final Duration LONGEST = Duration.ofMillis(Integer.MAX_VALUE);
 
+  /** The broker's limit for a job's ID and for its idempotency key. */
+  private static final int NAME_BYTES_MAX = 255;
+
   private Arguments() {}
+
+  static String name(String what, String name) {
+    int sizeBytes = name.getBytes(StandardCharsets.UTF_8).length;
+    if (sizeBytes == 0 || sizeBytes > NAME_BYTES_MAX) {
+      throw new IllegalArgumentException(
+          what + " has " + sizeBytes + " bytes; expected 1 to " + NAME_BYTES_MAX);
+    }
+    return name;
+  }
 
   static long atLeast(String name, long value, long least) {
     if (value < least) {

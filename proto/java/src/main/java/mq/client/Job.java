@@ -1,15 +1,25 @@
 package mq.client;
 
 import com.google.protobuf.ByteString;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Objects;
 import mq.v1.Delivery;
 
 /** A message that is locked for one worker. */
 public final class Job {
+  private static final String ID_HEADER = "mq-job-id";
+
+  /** One more than a broker keeps, so that it can tell that a result was too large. */
+  private static final int RESULT_BYTES_MAX = (64 << 10) + 1;
+
   private final Worker worker;
   private final Message message;
   private final Delivery delivery;
+
+  /** Null if there is none. */
+  volatile ByteString result;
 
   // The worker's monitor guards the changes of the other fields. Times are those of Brokers.now.
 
@@ -23,6 +33,9 @@ public final class Job {
 
   /** Set while the handler runs, and the only way to interrupt it. */
   Thread thread;
+
+  /** Null until the handler reports any. */
+  Progress progress;
 
   boolean isOverdue;
   boolean wasExtended;
@@ -54,6 +67,39 @@ public final class Job {
   /** Returns the job's message. */
   public Message message() {
     return message;
+  }
+
+  /** Returns the ID with which the job was enqueued, or null if it has none. */
+  public String id() {
+    return message.header(ID_HEADER);
+  }
+
+  /**
+   * Copies the value that {@link MqClient#call} and {@link JobHandle#result} return if the handler
+   * then accepts the job. Null stands for none. Only a job with an ID keeps a result. Beyond 64
+   * KiB, the job still succeeds, but its callers get a {@link JobFailedException}.
+   */
+  public void setResult(byte[] value) {
+    if (value == null || id() == null) {
+      result = null;
+    } else {
+      result = ByteString.copyFrom(value, 0, Math.min(value.length, RESULT_BYTES_MAX));
+    }
+  }
+
+  /** Sets the result as UTF-8. */
+  public void setResult(String value) {
+    setResult(value == null ? null : value.getBytes(StandardCharsets.UTF_8));
+  }
+
+  /**
+   * Sets the text that {@link JobStatus} shows while the job runs, cut to 1,024 bytes. This returns
+   * at once. A text may be skipped in favour of a later one, and is lost in a failover.
+   */
+  public void progress(String text) {
+    if (worker != null) {
+      worker.reportProgress(this, Objects.requireNonNullElse(text, ""));
+    }
   }
 
   /** Returns 1, plus the number of attempts that have failed. */

@@ -14,6 +14,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import mq.v1.AdminServiceGrpc;
 import mq.v1.ConfigureQueueRequest;
 import mq.v1.CreateTopicRequest;
@@ -40,6 +41,7 @@ public final class MqClient implements AutoCloseable {
   final HandlerHook handlerHook;
   private final Ledger ledger = new Ledger();
   final Producer producer;
+  private final Jobs jobs;
   private final Set<Session<?, ?>> sessions = ConcurrentHashMap.newKeySet();
 
   /** The producer's threads are daemons, so the JVM would otherwise drop unconfirmed messages. */
@@ -50,6 +52,7 @@ public final class MqClient implements AutoCloseable {
     sendHook = settings.sendHook;
     handlerHook = settings.handlerHook;
     producer = new Producer(brokers, ledger, settings);
+    jobs = new Jobs(this);
     unlessExiting(() -> Runtime.getRuntime().addShutdownHook(exitHook));
   }
 
@@ -109,6 +112,48 @@ public final class MqClient implements AutoCloseable {
         List.of(new Write(topic, message)),
         shown ->
             new KeyedCall(producer, idempotencyKey, topic, shown.getFirst().message()).run(shown));
+  }
+
+  /**
+   * Stores a job without an ID like {@link #send}, and blocks until it is durable. Its outcome is
+   * kept only if a wait begins before it ends.
+   */
+  public JobHandle enqueue(String topic, Message message) {
+    return enqueue(topic, message, JobOptions.unnamed());
+  }
+
+  /**
+   * Stores a job, and blocks until it is durable. Concurrent calls share requests and the buffer. A
+   * job with an ID is retried for at most the client's timeout, and its outcome is kept for the
+   * queue's outcome.ttl.ms.
+   */
+  public JobHandle enqueue(String topic, Message message, JobOptions options) {
+    return jobs.enqueue(topic, message, options);
+  }
+
+  /** Returns a handle for the newest job with this ID, without making a call. */
+  public JobHandle job(String topic, String id) {
+    return jobs.handle(topic, id);
+  }
+
+  /** Returns a handle for the message at a position, without making a call. */
+  public JobHandle job(Position position) {
+    return jobs.handle(position);
+  }
+
+  /**
+   * Enqueues a job with a unique ID, and waits for its result; see {@link JobHandle#result}.
+   *
+   * @throws TimeoutException if the timeout passes first, which does not cancel the job
+   */
+  public byte[] call(String topic, Message message, Duration timeout) throws TimeoutException {
+    return call(topic, message, JobOptions.unnamed(), timeout);
+  }
+
+  /** Makes a call with options. The job gets a unique ID unless they give it one. */
+  public byte[] call(String topic, Message message, JobOptions options, Duration timeout)
+      throws TimeoutException {
+    return jobs.call(topic, message, options, timeout);
   }
 
   /** Begins a call that takes effect completely or not at all. */
@@ -244,9 +289,10 @@ public final class MqClient implements AutoCloseable {
   }
 
   /**
-   * Stops all subscriptions gracefully, waits for unconfirmed messages for up to the timeout, and
-   * closes the connections. It throws the first failure of a send that nobody has been told about.
-   * It suits a shutdown hook, but a handler must not call it.
+   * Stops all subscriptions gracefully, ends the waits for jobs with an error, waits for
+   * unconfirmed messages for up to the timeout, and closes the connections. It throws the first
+   * failure of a send that nobody has been told about. It suits a shutdown hook, but a handler must
+   * not call it.
    */
   @Override
   public void close() {
@@ -258,6 +304,7 @@ public final class MqClient implements AutoCloseable {
     // Each session logs its own failure.
     sessions.forEach(Session::awaitEnd);
 
+    jobs.close();
     producer.close();
     var giveUp = brokers.timer.schedule(brokers::close, brokers.timeoutMs, TimeUnit.MILLISECONDS);
     try {

@@ -7,7 +7,7 @@ import java.util.Set;
 import mq.v1.ItemError;
 
 /** A failed call. */
-public final class MqException extends RuntimeException {
+public class MqException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
   /** The codes with which gRPC or a proxy says that a broker was not reached, or has gone. */

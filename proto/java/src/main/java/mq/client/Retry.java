@@ -8,6 +8,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
@@ -49,6 +50,17 @@ final class Retry {
     return attempt(
         broker ->
             new Unary<R>(broker).run(broker.calls(), method, request, brokers.headers(), limitMs));
+  }
+
+  /** Attempts a request whose items can fail. If the receiver throws, the attempt has failed. */
+  <Q, R> void attempt(MethodDescriptor<Q, R> method, Q request, Consumer<R> receiver) {
+    long limitMs = limitMs(Long.MAX_VALUE);
+    attempt(
+        broker -> {
+          var call = new Unary<R>(broker);
+          receiver.accept(call.run(broker.calls(), method, request, brokers.headers(), limitMs));
+          return null;
+        });
   }
 
   private <R> R attempt(Function<Broker, R> call) {

@@ -16,7 +16,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 
 /**
- * The base of consumers and workers: a series of streams, of which one at a time is open.
+ * The base of consumers, workers and waits: a series of streams, of which one at a time is open.
  *
  * <p>The session's monitor guards its state. gRPC's threads take it, so it is never held during a
  * handler or a token function.
@@ -42,7 +42,7 @@ abstract class Session<Q, R> {
 
   final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  /** Set from a stream's first response until it is half-closed. */
+  /** Set while a stream takes requests: usually from its first response until it is half-closed. */
   boolean isOpen;
 
   boolean isStopping;
@@ -90,6 +90,9 @@ abstract class Session<Q, R> {
 
   /** Returns the error for work that is still unconfirmed at the end, or null. */
   abstract MqException unconfirmed();
+
+  /** Is called when a stream's first request has been sent. */
+  void began() {}
 
   void tick() {}
 
@@ -182,6 +185,11 @@ abstract class Session<Q, R> {
     return stream == null || stream.call == null || hasLeft
         ? 0
         : stream.silentTicksCount.incrementAndGet();
+  }
+
+  /** Gives up the stream as if it had ended with this error. */
+  void failStream(MqException error) {
+    stream.failed(error);
   }
 
   /** Gives up a silent stream and its connection, and turns to the next broker. */
@@ -306,6 +314,7 @@ abstract class Session<Q, R> {
         call.request(1);
         call.sendMessage(first);
         brokers.timer.schedule(this::checkConnection, CONNECT_TIMEOUT_MS, TimeUnit.MILLISECONDS);
+        began();
       }
     }
 

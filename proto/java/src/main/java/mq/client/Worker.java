@@ -141,13 +141,13 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
       job.thread = null;
       sends = thread.endHandler();
       if (sends == null && error == null) {
-        answer(job, Acks.ACCEPT);
+        answer(job, Acks.accept(job.result));
         advance();
         return;
       }
     }
 
-    Ack decision = error == null ? Acks.ACCEPT : decide(job, error);
+    Ack decision = error == null ? Acks.accept(job.result) : decide(job, error);
     if (sends == null) {
       change(() -> answer(job, decision));
       return;
@@ -191,6 +191,9 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
   private void answer(Job job, Ack decision) {
     if (running.remove(job)) {
       failRenewals(job);
+      if (job.progress != null) {
+        job.progress.end();
+      }
       acks.add(job.token(), decision);
     }
   }
@@ -240,6 +243,17 @@ final class Worker extends Session<WorkRequest, WorkResponse> {
             });
     advance();
     return moved;
+  }
+
+  synchronized void reportProgress(Job job, String text) {
+    if (job.signal != null || !running.contains(job)) {
+      return;
+    }
+
+    if (job.progress == null) {
+      job.progress = new Progress(brokers, start.getGroup(), job.token());
+    }
+    job.progress.set(text);
   }
 
   private void failRenewals(Job job) {
