@@ -173,6 +173,7 @@ fn reflect(scene: &mut Scene) {
         "Consumer",
         "Exchange",
         "Group",
+        "Job",
         "Producer",
         "Queue",
         "Schedule",
