@@ -83,7 +83,7 @@ class JobHandle(_JobHandle):
         return self._client._brokers.call(_job_calls.cancel(self._reference()))
 
     def reschedule(self, delay: float | None = None, *, at: datetime | None = None) -> None:
-        """Makes the job due in `delay` seconds, or `at` a time. Raises JOB_NOT_PENDING if it is running, has ended or is unknown."""
+        """Makes the job due in `delay` seconds, or `at` a time. Raises JOB_NOT_PENDING unless it is waiting or delayed."""
         self._client._brokers.call(_job_calls.reschedule(self._reference(), delay, at))
 
     def _wait_until(self, deadline: float) -> JobStatus:
