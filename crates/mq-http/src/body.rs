@@ -42,6 +42,14 @@ pub(crate) async fn read(
     if is_compressed { decompress(services, body, permit).await } else { Ok((body, permit)) }
 }
 
+/// Refuses a body with `problem`, because what it says would be ignored. Some clients always send `{}`.
+pub(crate) async fn expect_none(services: &Services, request: Request, problem: &str) -> Result<(), Refusal> {
+    match read(services, request).await?.0.trim_ascii() {
+        b"" | b"{}" => Ok(()),
+        _ => Err(Refusal::invalid("body", problem)),
+    }
+}
+
 /// Whether this header names gzip, and not the absence of compression.
 pub(crate) fn is_gzip(encoding: Option<&HeaderValue>, field: &'static str) -> Result<bool, Refusal> {
     match encoding.map(|encoding| encoding.as_bytes().to_ascii_lowercase()).as_deref() {

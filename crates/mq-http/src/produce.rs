@@ -67,7 +67,7 @@ pub(crate) async fn record(
     Ok(respond::whole(JSON, respond::line(&outcome(produced, 0))))
 }
 
-fn kept_headers(request: &Request, query: &Query) -> Result<Vec<v1::Header>, Refusal> {
+pub(crate) fn kept_headers(request: &Request, query: &Query) -> Result<Vec<v1::Header>, Refusal> {
     let mut keys = query.list::<String>("headers")?;
     // Queues know their headers only in lower case.
     keys.retain(|key| !QUEUE_HEADERS.iter().any(|name| name.eq_ignore_ascii_case(key)));

@@ -9,7 +9,7 @@ use crate::{Request, Response, body};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use bytes::Bytes;
 use mq_grpc::Services;
-use mq_notation::json_record::Record;
+use mq_notation::json_record::{self, Record};
 use mq_port::ResponsePermit;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_proto::v1::{self, AckAction};
@@ -40,6 +40,9 @@ struct Acks {
     delay_ms: Option<i32>,
     lock_ms: Option<i32>,
     reason: String,
+    #[serde(deserialize_with = "json_record::text_or_json")]
+    result: Option<Option<String>>,
+    result_hex: Option<String>,
 }
 
 pub(crate) async fn pull(
@@ -57,12 +60,8 @@ pub(crate) async fn pull(
         max_wait_ms: query.number("wait_ms", 0..=WAIT_MS_MAX)?,
         lock_ms: query.number("lock_ms", 1..=i32::MAX)?.unwrap_or(0),
     };
-    if !matches!(body::read(services, request).await?.0.trim_ascii(), b"" | b"{}") {
-        return Err(Refusal::invalid(
-            "body",
-            "a pull has none; limit, wait_ms and lock_ms belong in the query",
-        ));
-    }
+    body::expect_none(services, request, "a pull has none; limit, wait_ms and lock_ms belong in the query")
+        .await?;
     let response = client(services).pull(pull).await?.into_inner();
     Ok(respond::in_pieces(JSON, deliveries(topic, response, services.take_responses())))
 }
@@ -139,13 +138,19 @@ fn parse(topic: &str, body: &[u8]) -> Result<Vec<v1::Ack>, Refusal> {
     if given.postpone.is_some() != given.postpone_ms.is_some() {
         return Err(Refusal::invalid("postpone_ms", "`postpone` needs it, and no other action takes it"));
     }
+    let result = json_record::bytes("result", given.result, given.result_hex)
+        .map_err(|problem| Refusal::invalid("result", problem))?
+        .flatten();
+    if result.is_some() && given.accept.len() != 1 {
+        return Err(Refusal::invalid("result", "it needs exactly one token in `accept`"));
+    }
 
     let plain = |action: AckAction| v1::Ack { action: action.into(), ..v1::Ack::default() };
     let release =
         v1::Ack { delay_ms: given.delay_ms, reason: given.reason.clone(), ..plain(AckAction::Release) };
     let postpone = v1::Ack { postpone_ms: given.postpone_ms.unwrap_or(0), ..plain(AckAction::Postpone) };
     let actions = [
-        (given.accept, plain(AckAction::Accept)),
+        (given.accept, v1::Ack { result, ..plain(AckAction::Accept) }),
         (given.release.unwrap_or_default(), release),
         (given.reject, v1::Ack { reason: given.reason, ..plain(AckAction::Reject) }),
         (given.renew.unwrap_or_default(), v1::Ack { delay_ms: given.lock_ms, ..plain(AckAction::Renew) }),

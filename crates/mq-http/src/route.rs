@@ -26,7 +26,16 @@ pub(crate) enum Endpoint {
     Read { topic: String },
     Pull { topic: String, group: String },
     Ack { topic: String, group: String },
+    Job { topic: String, id: String, action: JobAction },
     Management { path: Vec<String> },
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum JobAction {
+    Enqueue,
+    Status,
+    Cancel,
+    Reschedule,
 }
 
 impl Route {
@@ -40,6 +49,9 @@ impl Route {
         let segments = segments.map_err(|_| Refusal::invalid("path", "it is not UTF-8"))?;
         let unknown = || Refusal::invalid("path", UNKNOWN).with_code(StatusCode::NOT_FOUND);
         let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
+        let job = |topic: &str, id: &str, action| {
+            Route::Api(Endpoint::Job { topic: topic.into(), id: id.into(), action })
+        };
         let (allowed, route) = match *Vec::from_iter(segments.iter().map(|segment| &**segment)) {
             [] => ("GET, HEAD", Route::File(File::Page)),
             ["console", name] => ("GET, HEAD", Route::File(File::named(name).ok_or_else(unknown)?)),
@@ -55,6 +67,12 @@ impl Route {
                 ("GET, HEAD, POST", Route::Api(Endpoint::Produce { topic: topic.into() }))
             }
             ["v1", "topics", topic, "batch"] => ("POST", Route::Api(Endpoint::Batch { topic: topic.into() })),
+            ["v1", "topics", topic, "jobs", id] if is_get => ("GET, HEAD", job(topic, id, JobAction::Status)),
+            ["v1", "topics", topic, "jobs", id] => ("GET, HEAD, POST", job(topic, id, JobAction::Enqueue)),
+            ["v1", "topics", topic, "jobs", id, "cancel"] => ("POST", job(topic, id, JobAction::Cancel)),
+            ["v1", "topics", topic, "jobs", id, "reschedule"] => {
+                ("POST", job(topic, id, JobAction::Reschedule))
+            }
             ["v1", "queues", topic, group, "pull"] => {
                 ("POST", Route::Api(Endpoint::Pull { topic: topic.into(), group: group.into() }))
             }

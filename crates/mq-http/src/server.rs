@@ -3,7 +3,7 @@
 use crate::console::OidcLogin;
 use crate::refusal::Refusal;
 use crate::route::{Endpoint, Route};
-use crate::{Request, Response, connect, management, openapi, produce, queues, read, respond};
+use crate::{Request, Response, connect, jobs, management, openapi, produce, queues, read, respond};
 use futures::future::BoxFuture;
 use http::header::{ORIGIN, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
@@ -107,6 +107,9 @@ async fn call(
         Endpoint::Read { topic } => Box::pin(read::records(services, request, topic)).await,
         Endpoint::Pull { topic, group } => Box::pin(queues::pull(services, request, topic, group)).await,
         Endpoint::Ack { topic, group } => Box::pin(queues::ack(services, request, &topic, group)).await,
+        Endpoint::Job { topic, id, action } => {
+            Box::pin(jobs::call(services, request, topic, id, action)).await
+        }
         Endpoint::Management { path } => Box::pin(management::call(services, listeners, request, path)).await,
     }
 }

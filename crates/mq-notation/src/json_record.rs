@@ -96,7 +96,7 @@ fn value_field<S: serde::Serializer>(bytes: &Option<&[u8]>, out: S) -> Result<S:
     bytes_field(("value", "value_hex"), *bytes, out)
 }
 
-fn bytes_field<S: serde::Serializer>(
+pub(crate) fn bytes_field<S: serde::Serializer>(
     (as_text, as_hex): (&'static str, &'static str),
     bytes: Option<&[u8]>,
     out: S,
@@ -250,7 +250,10 @@ impl Line {
 
 /// The bytes of a field given either as text, or as hexadecimal digits under its name with `_hex`. `None` means that
 /// the field is absent, `Some(None)` that it is null.
-pub(crate) fn bytes(
+///
+/// # Errors
+/// Both forms are given, or the digits are invalid.
+pub fn bytes(
     name: &str,
     text: Option<Option<String>>,
     hex: Option<String>,
@@ -281,7 +284,10 @@ fn decode_hex(hex: &str) -> Option<Vec<u8>> {
 
 /// The text of a string, or any other JSON as it is written, so that no digit of a number is lost. Null is `Some(None)`, which
 /// distinguishes it from an absent field.
-fn text_or_json<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+///
+/// # Errors
+/// The field is not valid JSON.
+pub fn text_or_json<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
     let json = <&RawValue>::deserialize(field)?.get();
     match json.as_bytes() {
         b"null" => Ok(Some(None)),

@@ -1,6 +1,7 @@
 //! Text that `mqctl` and the broker's APIs must write alike: records, offsets, times, units, the findings about a queue,
-//! and state files.
+//! the status of a job, and state files.
 
+pub mod job_status;
 pub mod json_record;
 pub mod offset_range;
 pub mod queue_findings;

@@ -2,7 +2,8 @@
 
 use crate::time::{parse_duration, parse_ms};
 use bytesize::ByteSize;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
+use std::time::Duration;
 
 /// A time in 2001. A number that means an earlier one is a delay, or a date without its dashes.
 const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
@@ -42,6 +43,11 @@ pub fn config_value(key: &str, value: &str) -> String {
         _ => None,
     };
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+/// The time at which a delay that begins now will end, in ms since the Unix epoch.
+pub fn ms_from_now(delay: Duration) -> i64 {
+    i64::try_from(delay.as_millis()).unwrap_or(i64::MAX).saturating_add(Timestamp::now().as_millisecond())
 }
 
 /// Parses the time at which a record is due to ms since the Unix epoch. 0 means at once.

@@ -3,6 +3,7 @@
 
 mod calls;
 mod definitions;
+mod jobs;
 mod logins;
 mod management;
 mod management_permissions;
