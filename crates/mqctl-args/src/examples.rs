@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod connection;
 pub(crate) mod exchange;
+pub(crate) mod job;
 pub(crate) mod queue;
 pub(crate) mod schedule;
 pub(crate) mod search;

@@ -20,6 +20,7 @@ pub mod examples;
 pub mod exchange;
 pub mod group;
 pub mod half;
+pub mod job;
 pub mod key;
 mod key_values;
 pub mod log;
@@ -72,6 +73,9 @@ pub enum Command {
     /// Show queues and their records; redrive, cancel and purge records
     #[command(subcommand, after_help = examples::queue::QUEUE)]
     Queue(queue::Queue),
+    /// Enqueue a job with an ID; show its status and result; cancel or reschedule it
+    #[command(subcommand, after_help = examples::job::JOB)]
+    Job(job::Job),
     /// Set, list, pause, run and delete recurring schedules, which append a record at each tick
     #[command(subcommand, after_help = examples::schedule::SCHEDULE)]
     Schedule(schedule::Schedule),

@@ -36,6 +36,7 @@ pub mod debug;
 pub mod disks;
 pub mod exchange;
 pub mod group;
+pub mod job;
 pub mod mirror;
 pub mod queue;
 pub mod schedule;

@@ -135,6 +135,15 @@ impl Session {
         }
     }
 
+    /// The partition that `-p` names, or else the only one of the topic.
+    pub(crate) async fn partition_or_only(&self, topic: &str, named: Option<i32>) -> anyhow::Result<i32> {
+        match named {
+            Some(partition) => Ok(partition),
+            None if self.topic(topic).await?.partitions.len() == 1 => Ok(0),
+            None => Err(usage(format!("{topic} has several partitions; name one with -p"))),
+        }
+    }
+
     /// Like [`Session::wait_for`], with a hint if a topic, a broker or a leader is missing.
     pub async fn call<T>(&self, answer: impl Future<Output = Result<T, ClientError>>) -> anyhow::Result<T> {
         match self.wait_for(answer).await {
@@ -143,7 +152,8 @@ impl Session {
         }
     }
 
-    async fn with_hint(&self, error: ClientError) -> anyhow::Error {
+    /// Adds the hints of [`Session::call`] to an error.
+    pub(crate) async fn with_hint(&self, error: ClientError) -> anyhow::Error {
         if error.reason() == ErrorReason::UnknownBroker
             && let Ok(cluster) = self.client.describe_cluster(&[]).await
         {

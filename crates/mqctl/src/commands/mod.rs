@@ -28,6 +28,8 @@ mod group;
 mod group_change;
 mod half;
 mod healthcheck;
+mod job;
+mod job_status;
 mod key;
 mod log;
 mod log_names;
@@ -96,6 +98,7 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Stats(command) => stats::run(&open().await?, command).await?,
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
+        Command::Job(command) => return job::run(&open().await?, command).await,
         Command::Schedule(command) => schedule(&open().await?, command).await?,
         Command::Backup(command) => return backup::run(&globals, output, command).await,
         Command::Standby(command) => standby::run(&open().await?, command).await?,

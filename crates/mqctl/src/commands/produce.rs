@@ -4,7 +4,6 @@ use std::{convert::Infallible, time::Duration};
 
 use anyhow::Context;
 use bytes::Bytes;
-use jiff::Timestamp;
 use mq_client::{Producer, ProducerOptions, ProducerRecord, v1};
 use mq_types::queue_header::DELIVER_AT_HEADER;
 use tokio::sync::mpsc;
@@ -20,6 +19,7 @@ use crate::{
     output::Output,
     queue_headers,
     session::{ErrorWithHint, REMINDER_INTERVAL, Session},
+    units::ms_from_now,
 };
 
 /// How long to wait for outstanding acks after ctrl-C.
@@ -155,7 +155,7 @@ pub(super) struct Template {
     /// When queues deliver all records, in ms since the Unix epoch.
     at_ms: Option<i64>,
     /// How long after it was sent queues deliver each record.
-    delay_ms: Option<i64>,
+    delay: Option<Duration>,
 }
 
 impl Template {
@@ -174,7 +174,7 @@ impl Template {
             headers,
             tombstones: args.tombstones,
             at_ms: args.at,
-            delay_ms: args.delay.map(|delay| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX)),
+            delay: args.delay,
         })
     }
 
@@ -182,8 +182,7 @@ impl Template {
     /// those of the record.
     pub(super) fn fill(&self, read: ProducerRecord) -> ProducerRecord {
         let mut headers: Vec<_> = self.headers.iter().cloned().chain(read.headers).collect();
-        let delayed_ms = || Some(self.delay_ms?.saturating_add(Timestamp::now().as_millisecond()));
-        if let Some(due_ms) = self.at_ms.or_else(delayed_ms) {
+        if let Some(due_ms) = self.at_ms.or(self.delay.map(ms_from_now)) {
             headers.retain(|header| header.key != DELIVER_AT_HEADER);
             headers.push(v1::Header {
                 key: DELIVER_AT_HEADER.to_owned(),

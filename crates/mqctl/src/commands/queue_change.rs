@@ -141,11 +141,7 @@ pub(super) async fn recall(
     session: &Session,
     QueueRecall { topic, only, offset, .. }: QueueRecall,
 ) -> anyhow::Result<()> {
-    let sole = (session.topic(&topic).await?.partitions.len() == 1).then_some(0);
-    let partition = only
-        .partition
-        .or(sole)
-        .ok_or_else(|| usage(format!("{topic} has several partitions; name one with -p")))?;
+    let partition = session.partition_or_only(&topic, only.partition).await?;
     let topic_partition =
         Some(TopicPartition { topic: topic.clone(), partition, ..TopicPartition::default() });
     session.call(session.client.recall(RecallRequest { topic_partition, offset })).await?;

@@ -95,7 +95,7 @@ fn record_lines(record: &Content<'_>) -> Vec<(&'static str, String)> {
 }
 
 /// Text is quoted, so that it cannot be mistaken for a null or for binary data.
-fn bytes_text(bytes: Option<&[u8]>) -> String {
+pub(super) fn bytes_text(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "null".to_owned() };
     match str::from_utf8(bytes) {
         Ok(text) => format!("{text:?}"),

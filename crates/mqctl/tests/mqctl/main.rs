@@ -22,6 +22,7 @@ mod endpoints;
 mod exchanges;
 mod formats;
 mod groups;
+mod jobs;
 mod json_shapes;
 mod log;
 mod log_repair;

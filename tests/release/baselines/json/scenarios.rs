@@ -34,6 +34,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     stats(runs);
     decisions(runs);
     schedules(runs);
+    jobs(runs, &runtime, &client);
     transactions(runs, kafka);
     exchanges(runs, amqp);
     benches(runs);
@@ -129,6 +130,42 @@ fn schedules(runs: &mut Runs) {
     runs.ok(&["schedule list", "schedule delete often --yes", "topic delete ticks --purge --yes"]);
     runs.until("schedule describe daily", &["/problem"]);
     runs.ok(&["schedule list", "schedule delete daily --yes"]);
+}
+
+fn jobs(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
+    runs.ok(&["topic create calls -p 1", "queue alter calls q --set lock.ms=600000"]);
+    let mut worker =
+        runtime.block_on(client.queue_consumer("q", ["calls"], QueueOptions::default())).expect("it starts");
+    let accept = |result: &'static [u8]| Ack {
+        action: AckAction::Accept.into(),
+        result: Some(result.into()),
+        ..Ack::default()
+    };
+    let reject = Ack { action: AckAction::Reject.into(), reason: "bad".to_owned(), ..Ack::default() };
+    for (ack, code) in [(accept(b"text"), 0), (accept(b"\xff"), 0), (reject, 1)] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let delivery = runtime.block_on(worker.next()).expect("there is a job").deliveries.remove(0);
+                worker.acknowledge(Ack { lock_tokens: vec![delivery.lock_token], ..ack });
+                runtime.block_on(worker.flush()).expect("the lock is held");
+            });
+            runs.exits(code, "job enqueue calls value --id call --wait 1m");
+        });
+        runs.ok(&["job status calls call"]);
+    }
+
+    runs.ok(&["job enqueue calls value --id held"]);
+    runtime.block_on(worker.next()).expect("there is a job");
+    runs.exits(1, "job enqueue calls value --id held --wait 0");
+    runs.exits(1, "job enqueue calls value --id later --delay 1h --wait 0");
+    runs.ok(&[
+        "job status calls held",
+        "job status calls later",
+        "job reschedule calls later --delay 2h",
+        "job cancel calls later",
+    ]);
+    runtime.block_on(worker.close()).expect("it stops");
+    runs.ok(&["topic delete calls --purge --yes"]);
 }
 
 fn stats(runs: &mut Runs) {
