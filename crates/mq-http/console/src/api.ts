@@ -11,6 +11,7 @@ import { ConsumerService } from "./gen/mq/v1/consumer_service_pb";
 import type { ItemError } from "./gen/mq/v1/error_pb";
 import { ExchangeService } from "./gen/mq/v1/exchange_service_pb";
 import { GroupService } from "./gen/mq/v1/group_service_pb";
+import { JobService } from "./gen/mq/v1/job_service_pb";
 import { ProducerService } from "./gen/mq/v1/producer_service_pb";
 import { QueueService } from "./gen/mq/v1/queue_service_pb";
 import { ScheduleService } from "./gen/mq/v1/schedule_service_pb";
@@ -55,6 +56,7 @@ export const api = {
   consumer: createClient(ConsumerService, transport),
   exchange: createClient(ExchangeService, transport),
   group: createClient(GroupService, transport),
+  job: createClient(JobService, transport),
   producer: createClient(ProducerService, transport),
   queue: createClient(QueueService, transport),
   schedule: createClient(ScheduleService, transport),

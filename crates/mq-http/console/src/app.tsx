@@ -11,6 +11,7 @@ import { Brokers } from "./pages/brokers";
 import { Connections } from "./pages/connections";
 import { Group } from "./pages/group";
 import { Groups } from "./pages/groups";
+import { Jobs } from "./pages/jobs";
 import { Login } from "./pages/login";
 import { Overview } from "./pages/overview";
 import { Queue } from "./pages/queue";
@@ -33,6 +34,7 @@ const SECTIONS = [
   "Topics",
   "Groups",
   "Queues",
+  "Jobs",
   "Schedules",
   "Routing",
   "Transactions",
@@ -137,6 +139,8 @@ function View({ session }: { session: DescribeSessionResponse }): VNode {
       return name ? <Group group={name} /> : <Groups />;
     case "queues":
       return name && group ? <Queue topic={name} group={group} /> : <Queues />;
+    case "jobs":
+      return <Jobs />;
     case "schedules":
       return <Schedules />;
     case "routing":

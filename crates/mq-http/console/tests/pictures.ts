@@ -26,6 +26,7 @@ const VIEWS = [
   "queues",
   "queues/emails/mailers",
   "queues/emails/mailers!Pause",
+  "jobs?topic=emails&id=welcome",
   "schedules!Create schedule",
   "routing?exchange=shop&key=order.eu.express&trace=1",
   "transactions",

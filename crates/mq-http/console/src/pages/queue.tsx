@@ -79,6 +79,12 @@ export function Queue({ topic, group }: QueueName): VNode {
       detail={
         <>
           <a href={href(["topics", ownTopic(topic)])}>Show the topic</a>
+          {topic === ownTopic(topic) && (
+            <>
+              {" "}
+              · <a href={href(["jobs"], { topic, queue: group })}>Look up a job</a>
+            </>
+          )}
           {filter && (
             <>
               {" "}

@@ -82,6 +82,48 @@ function Line({ line: { path, name, token, hasComma }, actions }: { line: JsonLi
   );
 }
 
+/** All bytes of a value as JSON, text or binary data, with buttons to copy and download them. */
+export function Value({
+  title,
+  value,
+  fileName,
+  actions,
+}: {
+  title: string;
+  value: Uint8Array | undefined;
+  fileName: string;
+  actions?: FieldActions;
+}): VNode {
+  const text = useMemo(() => value && asText(value), [value]);
+  const lines = useMemo(() => prettyLines(text), [text]);
+  const copied = useMemo(() => text ?? (value && value.length <= SHOWN_BYTES_MAX && toHex(value)), [text, value]);
+  return (
+    <>
+      <div class="row">
+        <h3>{title}</h3>
+        {value && (
+          <>
+            <span class="muted">{bytes(value.length)}</span>
+            {typeof copied === "string" && <Copy text={copied} />}
+            <button type="button" class="quiet" onClick={() => save(fileName, new Blob([value.slice()]))}>
+              Download
+            </button>
+          </>
+        )}
+      </div>
+      {value && (text === undefined || !isReadable(text)) ? (
+        <BinaryValue value={value} />
+      ) : (
+        <div class="value">
+          {lines?.map((line) => <Line key={line} line={line} actions={actions} />) ?? (
+            <Snippet content={value} bytesMax={SHOWN_BYTES_MAX} />
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
 export function RecordDetail({
   record: { key, value, headers: stored, timestamp, offset },
   actions,
@@ -91,10 +133,7 @@ export function RecordDetail({
   actions?: FieldActions;
   children?: ComponentChildren;
 }): VNode {
-  const text = useMemo(() => value && asText(value), [value]);
-  const lines = useMemo(() => prettyLines(text), [text]);
   const headers = useMemo(() => unpackHeaders(stored), [stored]);
-  const copied = useMemo(() => text ?? (value && value.length <= SHOWN_BYTES_MAX && toHex(value)), [text, value]);
   return (
     <div class="stack">
       <dl class="facts">
@@ -124,27 +163,7 @@ export function RecordDetail({
           </dl>
         </>
       )}
-      <div class="row">
-        <h3>Value</h3>
-        {value && (
-          <>
-            <span class="muted">{bytes(value.length)}</span>
-            {typeof copied === "string" && <Copy text={copied} />}
-            <button type="button" class="quiet" onClick={() => save(`${offset}.bin`, new Blob([value.slice()]))}>
-              Download
-            </button>
-          </>
-        )}
-      </div>
-      {value && (text === undefined || !isReadable(text)) ? (
-        <BinaryValue value={value} />
-      ) : (
-        <div class="value">
-          {lines?.map((line) => <Line key={line} line={line} actions={actions} />) ?? (
-            <Snippet content={value} bytesMax={SHOWN_BYTES_MAX} />
-          )}
-        </div>
-      )}
+      <Value title="Value" value={value} fileName={`${offset}.bin`} actions={actions} />
       {children}
     </div>
   );

@@ -7,6 +7,7 @@ const PATHS = {
   Topics: "M2 4h12M2 8h12M2 12h7",
   Groups: "M6 2.5a2.25 2.25 0 1 0 .01 0M1.5 13.5a4.5 4 0 0 1 9 0M11 2.8a2.2 2.2 0 0 1 0 4M12.5 10a4 4 0 0 1 2 3.5",
   Queues: "M2 9l2-6h8l2 6v4H2zM2 9h3.5l1 1.5h3l1-1.5H14",
+  Jobs: "M2.5 2.5h11v11h-11zM5.5 8l2 2 3-4",
   Schedules: "M8 2a6 6 0 1 0 .01 0M8 4.5V8l2.5 1.5",
   Routing: "M1.5 8H5c3 0 2-4 5-4h4M5 8c3 0 2 4 5 4h4M12 2l2 2-2 2M12 10l2 2-2 2",
   Transactions: "M5 2.5H2.5v11H5M11 2.5h2.5v11H11M5.5 8l2 2 3-4",
