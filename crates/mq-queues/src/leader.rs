@@ -61,12 +61,12 @@ use crate::state::jobs::NO_QUEUE;
 use job_waits::JobWaits;
 use naming::NamesInFlight;
 use mq_model::Alarm;
-use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::api::{Error, RequestId};
 use mq_model::image::DeclaredQueue;
 use mq_model::invariants::Check;
 use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary, TtlChange};
 use mq_types::{BrokerId, Index, Offset, Term};
-use queue::Queue;
+use queue::{OpenQueues, Queue};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use sweeps::Sweeps;
@@ -88,8 +88,8 @@ pub struct Leader {
     pub term: Term,
     /// The queues that the image listed when the leader last looked.
     listed: Option<Arc<[QueueOfTopic]>>,
-    /// The listed queues that are open. Boxed, since most partitions have one, and a node of the map has room for eleven.
-    queues: BTreeMap<u64, Box<Queue>>,
+    /// The listed queues that are open.
+    queues: OpenQueues,
     /// The other listed queues, each with the offset at which it is about to begin.
     unopened: Vec<(QueueOfTopic, Offset)>,
     /// The id of the listed queue that is an AMQP stream.
@@ -271,13 +271,14 @@ impl Leader {
             queue.record_ttl(context);
         }
         context.locks_left = context.limits.locks_max_count.saturating_sub(self.taken_count());
+        context.surplus_until_ms = outcomes::surplus_until_ms(context.state, &context.limits);
         self.fullness.measure(context);
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
             if let Some(queue) = self.queues.get_mut(&scan.queue) {
                 queue.scanned(&scan, outcome, context);
             }
         }
-        self.review_waits(topic, context);
+        self.waits.review(topic, &self.queues, context);
         let mut answers = Vec::new();
         for (id, request) in std::mem::take(&mut self.postponed).into_iter().chain(requests) {
             let is_repeatable = request.is_repeatable();
@@ -377,21 +378,31 @@ impl Leader {
             return Ok(None);
         }
         match request.operation {
-            Some(Operation::Recall(recall)) => return Ok(Some(Reply::Changed(self.recall(recall, context)?))),
-            Some(Operation::FindJobs(new)) => return Ok(Some(Reply::FoundJobs(self.find_jobs(&new, context)))),
-            Some(Operation::ChangeJob(change)) => return Ok(Some(Reply::Changed(self.change_job(&change, context)?))),
+            Some(Operation::Recall(recall)) => Ok(Some(Reply::Changed(self.recall(recall, context)?))),
+            Some(Operation::FindJobs(new)) => Ok(Some(Reply::FoundJobs(self.names.find_jobs(&new, context.state)))),
+            Some(Operation::ChangeJob(change)) => Ok(Some(Reply::Changed(self.change_job(&change, context)?))),
             Some(Operation::QueryJobs(query)) if request.queue == NO_QUEUE || self.queues.contains_key(&request.queue) => {
-                self.query_jobs(id, request.queue, query, context);
-                return Ok(None);
+                self.waits.query(id, request.queue, query, &self.queues, context);
+                Ok(None)
             }
-            _ => {}
+            _ => self.handle_in_queue(id, request, topic, context),
         }
+    }
+
+    /// The part of [`Leader::handle`] for the requests that need an open queue.
+    fn handle_in_queue(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        topic: Listing<'_>,
+        context: &mut TurnContext<'_>,
+    ) -> Result<Option<Reply>, Error> {
         let Some(queue) = self.queues.get_mut(&request.queue) else {
             if topic.queues.iter().any(|listed| listed.id == request.queue) {
                 self.postponed.push((id, request));
                 return Ok(None);
             }
-            return Err(unlisted(request.queue, topic, context));
+            return Err(context.unlisted(request.queue, topic));
         };
         if matches!(&request.operation, Some(Operation::Acknowledge(acks)) if queue.awaits_key(acks, context))
         {
@@ -433,7 +444,7 @@ impl Leader {
             Operation::Recall(_) | Operation::FindJobs(_) | Operation::ChangeJob(_) | Operation::QueryJobs(_) => {
                 unreachable!("the leader itself has taken this request")
             }
-            Operation::ReportProgress(note) => queue.note_progress(note).map(|()| Reply::Changed(1))?,
+            Operation::ReportProgress(note) => job_status::note_progress(queue, note).map(|()| Reply::Changed(1))?,
             Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
@@ -476,14 +487,6 @@ impl Leader {
             queue.abandon(refusal, outputs);
         }
     }
-}
-
-/// The error for a queue that this leader's image does not list, perhaps because the image is behind.
-fn unlisted(queue: u64, topic: Listing<'_>, context: &TurnContext<'_>) -> Error {
-    if context.image.revision.0 < queue {
-        return Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
-    }
-    Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
 }
 
 /// The id of the topic's queue that is an AMQP stream.

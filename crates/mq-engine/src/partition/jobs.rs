@@ -1,6 +1,7 @@
 //! Batches whose records are jobs with names: lets the leader of the queues check and announce them.
 
-use super::{Control, Partition};
+use super::Control;
+use super::queue_driver::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
 use mq_model::api::Error;
@@ -18,24 +19,22 @@ pub(super) fn jobs_of(batch: &ValidatedBatch) -> Result<Option<NewJobs>, Error> 
     jobs.map(Some).ok_or(Error::Internal { what: "the jobs of a batch do not match its records" })
 }
 
-impl Partition {
     /// Whether the leader can decide on new jobs yet.
-    pub(super) fn knows_all_names(&mut self, status: &ReplicaStatus, builder: &EntryBuilder) -> bool {
-        status.serving && self.queues.leader_of_jobs(builder).0.knows_all_names(status.applied)
+    pub(super) fn knows_all_names(queues: &mut Queues, status: &ReplicaStatus, builder: &EntryBuilder) -> bool {
+        status.serving && queues.leader_of_jobs(builder).0.knows_all_names(status.applied)
     }
 
     /// Refuses jobs for which other jobs stand.
-    pub(super) fn check_jobs(&mut self, jobs: &NewJobs, builder: &EntryBuilder, turn: &Turn) -> Result<(), Error> {
+    pub(super) fn check_jobs(queues: &mut Queues, jobs: &NewJobs, builder: &EntryBuilder, turn: &Turn) -> Result<(), Error> {
         turn.image.require(JOBS)?;
-        let (leader, state) = self.queues.leader_of_jobs(builder);
+        let (leader, state) = queues.leader_of_jobs(builder);
         leader.check_jobs(jobs, state)
     }
 
     /// Adds the entry that announces the jobs of the batch which the caller adds next.
-    pub(super) fn announce_jobs(&mut self, jobs: NewJobs, builder: &mut EntryBuilder, turn: &Turn) {
+    pub(super) fn announce_jobs(queues: &mut Queues, jobs: NewJobs, builder: &mut EntryBuilder, turn: &Turn) {
         let batch = (builder.next_index().next(), builder.next_offset());
-        let (leader, state) = self.queues.leader_of_jobs(builder);
+        let (leader, state) = queues.leader_of_jobs(builder);
         let commands = leader.announce_jobs(jobs, batch, state, turn.running.monotonic_ms);
         builder.push(Body::Control(Control::Queues(commands).encode()));
     }
-}

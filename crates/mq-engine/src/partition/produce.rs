@@ -5,7 +5,7 @@
 
 use super::acks::{PendingRequest, ProposalKind};
 use super::archive::{Built, build_load, may_load};
-use super::jobs::jobs_of;
+use super::jobs::{announce_jobs, check_jobs, jobs_of, knows_all_names};
 use super::producers::{AppendedBatch, Original};
 use super::queue_driver::Queues;
 use super::{Control, Partition};
@@ -99,7 +99,7 @@ impl Partition {
                     in_flight_bytes += size_bytes;
                     let builder = builder.as_mut().expect("only a leader admits batches");
                     if let Some(jobs) = jobs {
-                        self.announce_jobs(jobs, builder, turn);
+                        announce_jobs(&mut self.queues, jobs, builder, turn);
                     }
                     self.append(id, produce, builder, turn);
                 }
@@ -193,7 +193,7 @@ impl Partition {
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
         let jobs = jobs_of(&produce.batch)?;
-        if jobs.is_some() && !self.knows_all_names(status, builder) {
+        if jobs.is_some() && !knows_all_names(&mut self.queues, status, builder) {
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
         self.check_transaction(&produce.batch)?;
@@ -206,7 +206,7 @@ impl Partition {
             self.keys.check_new(call_keys, batch)?;
         }
         if let Some(jobs) = &jobs {
-            self.check_jobs(jobs, builder, turn)?;
+            check_jobs(&mut self.queues, jobs, builder, turn)?;
             self.queues.check_room_for_jobs(status.quorum, turn)?;
         }
         self.archive.check_not_handed_over(turn)?;

@@ -2,6 +2,7 @@
 
 use crate::backlog::QueueBacklog;
 use crate::command::CommandsBuilder;
+use crate::listing::Listing;
 use crate::scan::Scan;
 use crate::state::QueueState;
 use mq_model::Now;
@@ -184,7 +185,7 @@ impl<'a> TurnContext<'a> {
             steady_ms: turn.steady_ms,
             believed_wall_ms: turn.believed_wall_ms,
             image: turn.image,
-            surplus_until_ms: super::outcomes::surplus_until_ms(turn.state, &turn.limits),
+            surplus_until_ms: None,
             limits: turn.limits,
             commands: CommandsBuilder::default(),
             results_bytes: 0,
@@ -204,6 +205,14 @@ impl<'a> TurnContext<'a> {
         let has_others =
             self.image.partition(self.quorum).is_some_and(|(topic, _)| topic.partitions.len() > 1);
         has_others && self.image.brokers.len() > 1
+    }
+
+    /// The error for a queue that this leader's image does not list, perhaps because the image is behind.
+    pub(super) fn unlisted(&self, queue: u64, topic: Listing<'_>) -> api::Error {
+        if self.image.revision.0 < queue {
+            return api::Error::NoLeader { retry_after_ms: api::NO_LEADER_RETRY_MS };
+        }
+        api::Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
     }
 
     pub(super) fn now_ms(&self) -> u64 {

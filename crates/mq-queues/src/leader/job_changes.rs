@@ -1,6 +1,6 @@
-//! Cancels and reschedules a job in all queues of its partition.
+//! What producers do to the jobs of a partition, in all its queues: add, cancel and reschedule them.
 //!
-//! The decision rests on the applied state alone. So a request waits while a command for its job is on its way.
+//! A change is decided by the applied state alone. So its request waits while a command for its job is on its way.
 
 use super::Leader;
 use super::context::TurnContext;
@@ -8,8 +8,9 @@ use super::job_status::{candidates, is_forbidden};
 use super::taken::TakenRecord;
 use crate::state::jobs::NO_QUEUE;
 use mq_model::api::Error;
-use mq_model::queues::{Change, JobChange, JobRef};
-use mq_types::Offset;
+use mq_model::queues::{Change, JobChange, JobRef, NewJobs, QueueCommands};
+use mq_types::{Index, Offset};
+use crate::QueueState;
 
 /// When a client should try again to reschedule a job while the backlogs are full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
@@ -32,6 +33,25 @@ fn targets(change: &JobChange, context: &TurnContext<'_>) -> Vec<Offset> {
 }
 
 impl Leader {
+    /// Whether the leader knows all names in the log. A predecessor in the same term may have left some in flight.
+    pub fn knows_all_names(&self, applied: Index) -> bool {
+        self.first_entry <= applied.next()
+    }
+
+    /// Checks that these jobs may be appended.
+    ///
+    /// # Errors
+    /// Another job stands for one of them.
+    pub fn check_jobs(&self, new: &NewJobs, state: &QueueState) -> Result<(), Error> {
+        self.names.check_jobs(new, state)
+    }
+
+    /// The commands that announce jobs which were checked. `batch`: the entry of their batch, and its first offset.
+    pub fn announce_jobs(&mut self, new: NewJobs, batch: (Index, Offset), state: &QueueState, now_ms: u64) -> QueueCommands {
+        self.last_entry = batch.0;
+        self.names.announce_jobs(new, batch, &mut self.queues, state, now_ms)
+    }
+
     /// Whether a change must wait for a commit.
     pub(super) fn postpones_change(&self, change: &JobChange, context: &TurnContext<'_>) -> bool {
         let is_changing = |offset: &Offset| {
@@ -60,12 +80,13 @@ impl Leader {
     fn cancel_job(&mut self, offset: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
         let state = context.state;
         context.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
-        if state.backlogs.is_empty() {
-            context.commands.add(NO_QUEUE, Change::Recall(()), offset.alone());
-            self.recalling.insert(offset, context.entry);
-        }
         for queue in self.queues.values_mut().filter(|queue| state.is_unfinished(queue.id, offset)) {
             queue.cancel_job(offset, context)?;
+        }
+        // A recall would also settle the job where it is a dead letter.
+        if state.recalls_jobs() && state.queue_ids().all(|queue| state.is_unfinished(queue, offset)) {
+            context.commands.add(NO_QUEUE, Change::Recall(()), offset.alone());
+            self.recalling.insert(offset, context.entry);
         }
         Ok(())
     }

@@ -1,8 +1,7 @@
 //! The status of a job, as the leader of its partition sees it.
 
-use super::Leader;
 use super::context::TurnContext;
-use super::queue::Queue;
+use super::queue::{OpenQueues, Queue};
 use crate::QueueState;
 use crate::job_table::JobOutcome;
 use crate::state::jobs::NO_QUEUE;
@@ -30,10 +29,9 @@ pub(super) fn is_forbidden(offset: Offset, owner: Option<u64>, state: &QueueStat
     owner.is_some() && own != owner
 }
 
-impl Leader {
     /// `queue`: one that is open, or [`NO_QUEUE`] for the oldest, if there is any.
     pub(super) fn job_status(
-        &self,
+        queues: &OpenQueues,
         queue: u64,
         job: &JobRef,
         owner: Option<u64>,
@@ -45,12 +43,12 @@ impl Leader {
             if is_forbidden(offset, owner, state) {
                 return Some(JobStatus { is_forbidden: true, ..JobStatus::default() });
             }
-            Some(JobStatus { offset: Some(offset.0), ..self.status_at(queue, offset, context)? })
+            Some(JobStatus { offset: Some(offset.0), ..status_at(queues, queue, offset, context)? })
         });
         known.unwrap_or_else(|| JobStatus { offset: job.offset, ..JobStatus::of(JobState::Unknown) })
     }
 
-    fn status_at(&self, queue: u64, offset: Offset, context: &TurnContext<'_>) -> Option<JobStatus> {
+    fn status_at(queues: &OpenQueues, queue: u64, offset: Offset, context: &TurnContext<'_>) -> Option<JobStatus> {
         let state = context.state;
         if offset >= context.high_watermark {
             return None;
@@ -66,7 +64,7 @@ impl Leader {
         }
 
         let attempt = status.map_or(0, |status| status.attempts).saturating_add(1);
-        if let Some(running) = self.queues.get(&queue).and_then(|queue| queue.running_status(offset)) {
+        if let Some(running) = queues.get(&queue).and_then(|queue| running_status(queue, offset)) {
             return Some(JobStatus { attempt, ..running });
         }
         let due_ms = status.and_then(|status| status.due_ms).or_else(|| state.jobs.due_ms(offset));
@@ -74,32 +72,29 @@ impl Leader {
         let waiting = if due_ms.is_some() { JobState::Delayed } else { JobState::Waiting };
         Some(JobStatus { attempt, due_ms, ..JobStatus::of(waiting) })
     }
-}
 
 fn ended(Ending { state, result, error }: Ending, at_ms: i64) -> JobStatus {
     let result = result.filter(|_| !planted!("result_not_returned"));
     JobStatus { state, result, error, ended_at_ms: Some(at_ms), ..JobStatus::default() }
 }
 
-impl Queue {
-    fn running_status(&self, offset: Offset) -> Option<JobStatus> {
-        let lock = self.taken.get(offset)?.lock()?;
-        let note = self.progress.get(&offset).filter(|note| note.token == lock.token);
+    fn running_status(queue: &Queue, offset: Offset) -> Option<JobStatus> {
+        let lock = queue.taken.get(offset)?.lock()?;
+        let note = queue.progress.get(&offset).filter(|note| note.token == lock.token);
         Some(JobStatus {
-            worker: self.consumers.owner(lock.owner).map(|it| it.label.clone()).unwrap_or_default(),
+            worker: queue.consumers.owner(lock.owner).map(|it| it.label.clone()).unwrap_or_default(),
             progress: note.map(|note| note.text.clone()).unwrap_or_default(),
             ..JobStatus::of(JobState::Running)
         })
     }
 
-    pub(super) fn note_progress(&mut self, note: Progress) -> Result<(), Error> {
-        self.lock_of(note.token).ok_or(Error::LockLost)?;
+    pub(super) fn note_progress(queue: &mut Queue, note: Progress) -> Result<(), Error> {
+        queue.lock_of(note.token).ok_or(Error::LockLost)?;
         let offset = Offset(note.token.offset);
-        if self.progress.len() >= PROGRESS_NOTES_MAX_COUNT && !self.progress.contains_key(&offset) {
+        if queue.progress.len() >= PROGRESS_NOTES_MAX_COUNT && !queue.progress.contains_key(&offset) {
             let problem = format!("{PROGRESS_NOTES_MAX_COUNT} running jobs of this partition have reported progress");
             return Err(Error::Overloaded { problem, retry_after_ms: PROGRESS_RETRY_MS });
         }
-        self.progress.insert(offset, note);
+        queue.progress.insert(offset, note);
         Ok(())
     }
-}

@@ -4,7 +4,8 @@
 //! no ending, and the next leader can take it over without knowing of it.
 
 use super::context::{Output, TurnContext};
-use super::{Leader, unlisted};
+use super::job_status::job_status;
+use super::queue::OpenQueues;
 use crate::Listing;
 use crate::state::Transitions;
 use crate::state::jobs::NO_QUEUE;
@@ -92,33 +93,31 @@ impl JobWaits {
     pub(super) fn refuse(self, refusal: &Error, outputs: &mut Vec<Output>) {
         outputs.extend(self.waits.into_keys().map(|id| Output::Reply(id, Err(refusal.clone()))));
     }
-}
 
-impl Leader {
     /// Takes a query about a queue that is open, or about [`NO_QUEUE`].
-    pub(super) fn query_jobs(&mut self, id: RequestId, queue: u64, query: JobQuery, context: &mut TurnContext<'_>) {
+    pub(super) fn query(&mut self, id: RequestId, queue: u64, query: JobQuery, queues: &OpenQueues, context: &mut TurnContext<'_>) {
         let deadline_ms = context.now_ms() + u64::from(query.wait_ms.min(PULL_WAIT_MS_MAX));
-        self.answer_or_wait(id, Wait { queue, query, deadline_ms }, context);
+        self.answer_or_wait(id, Wait { queue, query, deadline_ms }, queues, context);
     }
 
     /// Answers the waits that have ended.
-    pub(super) fn review_waits(&mut self, topic: Listing<'_>, context: &mut TurnContext<'_>) {
-        for (id, wait) in self.waits.take_due(context.now_ms()) {
+    pub(super) fn review(&mut self, topic: Listing<'_>, queues: &OpenQueues, context: &mut TurnContext<'_>) {
+        for (id, wait) in self.take_due(context.now_ms()) {
             if wait.queue == NO_QUEUE || context.state.is_open(wait.queue) {
-                self.answer_or_wait(id, wait, context);
+                self.answer_or_wait(id, wait, queues, context);
             } else {
-                let error = unlisted(wait.queue, topic, context);
+                let error = context.unlisted(wait.queue, topic);
                 context.outputs.push(Output::Reply(id, Err(error)));
             }
         }
     }
 
-    fn answer_or_wait(&mut self, id: RequestId, mut wait: Wait, context: &mut TurnContext<'_>) {
+    fn answer_or_wait(&mut self, id: RequestId, mut wait: Wait, queues: &OpenQueues, context: &mut TurnContext<'_>) {
         let JobQuery { ref jobs, wait_ms, owner } = wait.query;
         let mut room_bytes = if wait_ms > 0 { WAIT_TEXT_BYTES_MAX + jobs.len() * JOB_TEXT_BYTES } else { TEXT_BYTES_MAX };
         let (mut statuses, mut offsets) = (Vec::new(), Vec::new());
         for (job, index) in jobs.iter().zip(0..) {
-            let status = JobStatus { index, ..self.job_status(wait.queue, job, owner, context) };
+            let status = JobStatus { index, ..job_status(queues, wait.queue, job, owner, context) };
             offsets.extend(status.offset.filter(|_| status.state().is_unfinished()).map(Offset));
             let size_bytes = status.result.as_ref().map_or(0, Vec::len) + status.error.len() + status.progress.len();
             if size_bytes <= room_bytes {
@@ -141,6 +140,6 @@ impl Leader {
         for (job, offset) in wait.query.jobs.iter_mut().zip(offsets) {
             job.offset = Some(offset.0);
         }
-        self.waits.add(id, wait);
+        self.add(id, wait);
     }
 }

@@ -3,9 +3,7 @@
 //! The leader refuses a whole batch if another job stands for any of its jobs. The caller's broker then looks them up, and sends
 //! the others again.
 
-use super::Leader;
-use super::context::TurnContext;
-use super::queue::Queue;
+use super::queue::OpenQueues;
 use crate::QueueState;
 use mq_model::api::Error;
 use mq_model::queues::{
@@ -35,17 +33,10 @@ impl NamesInFlight {
             self.calls.remove(&(name, offset));
         }
     }
-}
-
-impl Leader {
-    /// Whether the leader knows all names in the log. A predecessor in the same term may have left some in flight.
-    pub fn knows_all_names(&self, applied: Index) -> bool {
-        self.first_entry <= applied.next()
-    }
 
     /// The job that stands for a new one.
     fn find_job(&self, new: &NewJob, state: &QueueState) -> FoundJob {
-        let in_flight = || self.names.named(new.name).filter(|_| !planted!("names_in_flight_ignored"));
+        let in_flight = || self.named(new.name).filter(|_| !planted!("names_in_flight_ignored"));
         let applied = state.jobs.named(new.name).filter_map(|offset| Some((offset, state.jobs.get(offset)?.call)));
         let repeated = applied.chain(in_flight()).find(|(_, call)| *call == new.call && new.call != 0);
         if let Some((offset, _)) = repeated.filter(|_| !planted!("repeated_enqueue_runs_again")) {
@@ -58,15 +49,11 @@ impl Leader {
     }
 
     /// The reply must wait for all entries so far, since it may name a job that is in flight.
-    pub(super) fn find_jobs(&self, new: &NewJobs, context: &TurnContext<'_>) -> FoundJobs {
-        FoundJobs { jobs: new.jobs.iter().map(|job| self.find_job(job, context.state)).collect() }
+    pub(super) fn find_jobs(&self, new: &NewJobs, state: &QueueState) -> FoundJobs {
+        FoundJobs { jobs: new.jobs.iter().map(|job| self.find_job(job, state)).collect() }
     }
 
-    /// Checks that these jobs may be appended.
-    ///
-    /// # Errors
-    /// Another job stands for one of them.
-    pub fn check_jobs(&self, new: &NewJobs, state: &QueueState) -> Result<(), Error> {
+    pub(super) fn check_jobs(&self, new: &NewJobs, state: &QueueState) -> Result<(), Error> {
         if BTreeSet::from_iter(new.jobs.iter().map(|job| job.name)).len() < new.jobs.len() {
             return Err(Error::Internal { what: "two jobs of a batch have the same name" });
         }
@@ -74,11 +61,11 @@ impl Leader {
         if is_known { Err(Error::KeyKnown) } else { Ok(()) }
     }
 
-    /// The commands that announce jobs which were checked. Their batch must be the entry `batch`, and begin at `base_offset`.
-    pub fn announce_jobs(
+    pub(super) fn announce_jobs(
         &mut self,
         mut new: NewJobs,
         (batch, base_offset): (Index, Offset),
+        queues: &mut OpenQueues,
         state: &QueueState,
         now_ms: u64,
     ) -> QueueCommands {
@@ -86,9 +73,9 @@ impl Leader {
         for (offset, job) in (base_offset.0..).map(Offset).zip(&new.jobs) {
             if job.replaces {
                 let applied = state.jobs.named(job.name).filter(|earlier| state.is_pending(*earlier));
-                for earlier in applied.chain(self.names.named(job.name).map(|(earlier, _)| earlier)).collect::<Vec<_>>() {
-                    self.names.last_replacement = batch;
-                    for queue in self.queues.values_mut() {
+                for earlier in applied.chain(self.named(job.name).map(|(earlier, _)| earlier)).collect::<Vec<_>>() {
+                    self.last_replacement = batch;
+                    for queue in queues.values_mut() {
                         if queue.may_be_running(earlier, state, now_ms) && !planted!("running_job_replaced") {
                             new.running.push(RunningJob { queue: queue.id, offset: earlier.0 });
                         } else if !planted!("replaced_job_delivered") {
@@ -97,23 +84,11 @@ impl Leader {
                     }
                 }
             }
-            self.names.calls.insert((job.name, offset), job.call);
-            self.names.order.push_back((batch, job.name, offset));
+            self.calls.insert((job.name, offset), job.call);
+            self.order.push_back((batch, job.name, offset));
         }
 
-        self.last_entry = batch;
         let command = QueueCommand { queue: 0, runs: Vec::new(), change: Some(Change::Name(new)) };
         QueueCommands { commands: vec![command] }
-    }
-}
-
-impl Queue {
-    /// Whether a worker holds a record, or may be about to tell a new leader so.
-    pub(super) fn may_be_running(&self, offset: Offset, state: &QueueState, now_ms: u64) -> bool {
-        if let Some(taken) = self.taken.get(offset) {
-            return taken.lock().is_some();
-        }
-        let status = state.backlogs.get(&self.id).and_then(|backlog| backlog.status(offset));
-        now_ms < self.grace_ends_ms && offset < self.inherited_bound && status.is_some_and(|it| it.is_ready())
     }
 }

@@ -18,7 +18,7 @@ use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
-use crate::QueueOfTopic;
+use crate::{QueueOfTopic, QueueState};
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
@@ -42,6 +42,9 @@ pub(super) struct ScanPause {
     pub(super) problem: String,
     pub(super) until_ms: u64,
 }
+
+/// The open queues of a partition, by their ids. Boxed, since most partitions have one, and a node of the map has room for eleven.
+pub(super) type OpenQueues = BTreeMap<u64, Box<Queue>>;
 
 pub(super) struct Queue {
     pub(super) id: u64,
@@ -370,6 +373,15 @@ impl Queue {
             _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset.alone()),
             _ => self.lookahead.keys.iter_mut().for_each(|keys| keys.add_waiting(status.key, offset)),
         }
+    }
+
+    /// Whether a worker holds a record, or may be about to tell a new leader so.
+    pub(super) fn may_be_running(&self, offset: Offset, state: &QueueState, now_ms: u64) -> bool {
+        if let Some(taken) = self.taken.get(offset) {
+            return taken.lock().is_some();
+        }
+        let status = state.backlogs.get(&self.id).and_then(|backlog| backlog.status(offset));
+        now_ms < self.grace_ends_ms && offset < self.inherited_bound && status.is_some_and(|it| it.is_ready())
     }
 
     pub(super) fn lacks_priority(&self, status: &Status) -> bool {

@@ -2,7 +2,7 @@
 
 use super::context::TurnContext;
 use super::queue::Queue;
-use super::{leases, outcomes, parked};
+use super::{leases, parked};
 use mq_model::Alarm;
 use mq_model::invariants::Check;
 use mq_model::queues::Change;
@@ -82,7 +82,7 @@ pub(super) fn run(queue: &mut Queue, context: &mut TurnContext<'_>) {
     queue.admit_woken(context);
     queue.expire_and_drop_head(context);
     queue.scan_ahead(context);
-    outcomes::forget_old(queue, context);
+    queue.forgetting.forget_old(queue.id, queue.config.outcome_ttl_ms, context);
     queue.keeper.log(queue.id, &queue.taken, &queue.consumers, context);
     context.backlog(queue.id).assert_counts(Check::ALWAYS);
     queue.assert_counts(Check::ALWAYS);

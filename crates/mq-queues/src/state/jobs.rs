@@ -19,6 +19,9 @@ pub(crate) const BLOCKED_UNTIL_MS: i64 = 253_402_300_799_998;
 pub(crate) const NO_QUEUE: u64 = 0;
 /// How many jobs that have ended are remembered for one name. Each enqueue and each lookup examines all of them.
 const ENDED_PER_NAME_MAX_COUNT: usize = 16;
+/// Cancelled and replaced jobs are recalled, so that later queues skip them, while a partition has fewer runs of recalls than this.
+/// A recall takes memory until its record is deleted.
+const RECALLED_RUNS_MAX_COUNT: usize = 4_096;
 
 /// What the state needs to know of the entry that it applies, and what that has changed.
 pub(super) struct Applying<'a> {
@@ -34,6 +37,11 @@ impl QueueState {
             return !self.recalled.contains(&offset);
         }
         self.queue_ids().any(|queue| self.is_unfinished(queue, offset))
+    }
+
+    /// Whether a job that is cancelled or replaced is recalled. Without a queue, nothing else could end it.
+    pub(crate) fn recalls_jobs(&self) -> bool {
+        self.backlogs.is_empty() || self.recalled.len() < RECALLED_RUNS_MAX_COUNT
     }
 
     /// Whether a job waits for the running job that it has replaced.
@@ -128,16 +136,18 @@ impl QueueState {
         entry: &mut Applying<'_>,
     ) -> Option<Offset> {
         let first = *self.jobs.stands_for(offset).start();
-        if self.backlogs.is_empty() {
-            self.recalled.insert(offset.alone());
-            self.end_without_queue(offset, None, entry);
-            return Some(first);
-        }
-
         let is_waiting = |queue: &u64| {
             self.is_unfinished(*queue, offset) && !running.contains(&RunningJob { queue: *queue, offset: offset.0 })
         };
         let queues = Vec::from_iter(self.queue_ids().filter(is_waiting));
+        if queues.len() == self.backlogs.len() && self.recalls_jobs() {
+            self.recalled.extend([offset.alone(), self.location(offset).alone()]);
+        }
+        if self.backlogs.is_empty() {
+            self.end_without_queue(offset, None, entry);
+            return Some(first);
+        }
+
         for queue in &queues {
             self.change((*queue, offset.alone()), &Change::Settle(()), None, entry);
         }

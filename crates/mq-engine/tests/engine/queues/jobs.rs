@@ -315,3 +315,13 @@ fn a_small_broker_forgets_the_oldest_outcomes_and_refuses_jobs_under_pressure() 
     assert!(matches!(queue.broker.call(request(&[job(99)], PLAIN)), Err(Error::MemoryFull { .. })));
     assert!(!queue.enqueue(job(100)));
 }
+
+#[test]
+fn a_later_queue_skips_the_jobs_that_were_cancelled_or_replaced() {
+    let mut queue = Queue::with(&[]);
+    [job(0), job(1), replacing(0)].into_iter().for_each(|new| assert!(queue.enqueue(new)));
+    queue.change_job(named(1), None).unwrap();
+    queue.alter(QueueAction::Delete(queue.id));
+    queue.configure(&[]);
+    assert_eq!(queue.pull_all(), [2]);
+}
