@@ -26,6 +26,7 @@ const (
 	warmUpSendsCount  = 20
 	warmUpTimeout     = 20 * time.Second
 	manyKeysCount     = 100_000
+	resultBytes       = 16
 )
 
 var ctx = context.Background()
@@ -59,6 +60,8 @@ var features = map[string]feature{
 	"one-caller":        {start: plain, callersCount: 1},
 	"one-caller-once":   {start: idempotencyKey, callersCount: 1},
 	"round-trip":        {start: roundTrip, callersCount: 1},
+	"named":             {start: named},
+	"call":              {start: call, callersCount: 1},
 }
 
 // A load is one run of a feature.
@@ -264,6 +267,30 @@ func roundTrip(l *load) {
 	l.send = func(int64) {
 		l.sendWith(nil)
 		<-replies
+	}
+}
+
+// answer gives each job a small result.
+func (l *load) answer(ctx context.Context, own *mq.Client, job mq.Job) error {
+	job.SetResult(job.Value[:resultBytes])
+	return l.count(ctx, own, job)
+}
+
+// named gives each job an ID, so that its outcome and result are kept.
+func named(l *load) {
+	l.work(l.topic, "w", workersCount, nil, l.answer)
+	l.send = func(number int64) {
+		must(l.client.Enqueue(ctx, l.topic, mq.Record{Value: l.value}, mq.WithID(strconv.FormatInt(number, 10))))
+	}
+}
+
+// call makes the caller wait for its job's result. It has as many workers as the first topic of roundTrip.
+func call(l *load) {
+	l.work(l.topic, "w", workersCount/2, nil, l.answer)
+	l.send = func(int64) {
+		if result := must(l.client.Call(ctx, l.topic, mq.Record{Value: l.value})); len(result) != resultBytes {
+			log.Fatalf("the result has %d bytes; expected %d", len(result), resultBytes)
+		}
 	}
 }
 
