@@ -115,8 +115,8 @@ impl Leader {
         for &offset in offsets {
             context.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
             context.commands.add(NO_QUEUE, Change::Reschedule(due_ms), offset.alone());
-            let is_waiting = |queue: u64| state.is_unfinished(queue, offset) && !state.is_blocked(queue, offset);
-            for queue in self.queues.values_mut().filter(|queue| is_waiting(queue.id)) {
+            // A blocked job is taken too: an entry on its way may unblock it, and a scan would then find the old time.
+            for queue in self.queues.values_mut().filter(|queue| state.is_unfinished(queue.id, offset)) {
                 queue.scan_again(offset, context);
             }
         }

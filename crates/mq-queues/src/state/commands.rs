@@ -66,6 +66,11 @@ impl QueueState {
                 (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
                     backlog.delivery_bound = backlog.delivery_bound.max(Offset(*delivery_bound));
                 }
+                (Change::Wake(i64::MAX), Some(_)) => {
+                    for offset in runs_below(end).flat_map(Offset::each) {
+                        self.wake_rescheduled(command.queue, offset, entry);
+                    }
+                }
                 (_, Some(_)) => {
                     let end = if mq_types::planted!("purge_takes_later_records") { END } else { end };
                     let ending = if self.jobs.is_empty() { None } else { ending_of(change) };
@@ -74,6 +79,13 @@ impl QueueState {
                 }
                 (_, None) => {}
             }
+        }
+    }
+
+    /// A new due time does not end the wait for the running job that this one has replaced.
+    fn wake_rescheduled(&mut self, queue: u64, offset: Offset, entry: &mut Applying<'_>) {
+        if !self.is_blocked(queue, offset) {
+            self.change((queue, offset.alone()), &Change::Wake(i64::MAX), None, entry);
         }
     }
 
