@@ -22,6 +22,13 @@ impl Broker {
                 .outgoing
                 .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::BrokerDown)));
         }
+        if let Some(judge) = &mut context.job_judge {
+            judge.arrived(call, &request, (self.index, self.incarnation), context.queue.now_us());
+        }
+        self.dispatch_request(call, request, context);
+    }
+
+    fn dispatch_request(&mut self, call: CallId, request: ClientRequest, context: &mut SimContext) {
         match request {
             ClientRequest::Produce(produce @ Produce { quorum, acks, .. }) => {
                 if acks == Acks::Leader {
@@ -106,6 +113,9 @@ impl Broker {
         let Some(process) = &mut self.process else { return };
         let waiter = process.pending_replies.remove(&(shard, id));
         let (call, then) = waiter.unwrap_or_else(|| panic!("{id:?} is unknown or was answered before"));
+        if let (Some(judge), ReplyTo::Client | ReplyTo::ClientWithTerm(_)) = (&mut context.job_judge, &then) {
+            judge.answered(call, &outcome, context.queue.now_us());
+        }
         match then {
             ReplyTo::ClientWithTerm(quorum) => {
                 let term = process.views.get(&quorum).map_or(Term(0), |view| view.term);

@@ -5,6 +5,7 @@ use crate::client_api::ClientResponse;
 use crate::disk_loss::DiskLossPolicy;
 use crate::event_queue::{CallId, Event, EventQueue};
 use crate::history::History;
+use crate::named_jobs::JobJudge;
 use crate::queue_judge::QueueJudge;
 use crate::run_stats::RunStats;
 use crate::schedules::TickJudge;
@@ -32,6 +33,7 @@ pub(crate) struct SimContext {
     pub(crate) history: History,
     pub(crate) queue_judge: Option<QueueJudge>,
     pub(crate) tick_judge: Option<TickJudge>,
+    pub(crate) job_judge: Option<JobJudge>,
     pub(crate) archive: Option<ArchiveWorld>,
     pub(crate) disk_loss: DiskLossPolicy,
     /// The newest metadata that any broker has had, even if no process that runs now has it.

@@ -73,6 +73,8 @@ pub(crate) enum Event {
     DecisionsTurn,
     /// The owner of the recurring schedules acts.
     SchedulesTurn,
+    /// The users of named jobs act.
+    NamedJobsTurn,
     /// The operator of the archive acts.
     ArchiveTurn,
     /// An operation of this process arrives at the store.

@@ -123,6 +123,7 @@ impl FaultKind {
             | Scenario::Archive
             | Scenario::Standby
             | Scenario::Schedules
+            | Scenario::Jobs
             | Scenario::Upgrades => true,
             // The brokers of the majority must be sound afterwards.
             Scenario::Liveness => {

@@ -9,7 +9,7 @@
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
 //! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs). `archive` has all
 //! that concerns backups and tiered topics. `lasting_fault`, `condition` and `service` are about faults that stay.
-//! `upgrade` has the levels of a run, and `schedules` its recurring schedules.
+//! `upgrade` has the levels of a run, `schedules` its recurring schedules, and `named_jobs` its jobs with names and outcomes.
 
 mod archive;
 mod bit_flips;
@@ -46,6 +46,7 @@ mod liveness;
 mod log_reads;
 pub mod markers;
 pub mod mutants;
+mod named_jobs;
 mod network;
 mod payload;
 mod peers;

@@ -7,7 +7,7 @@ use crate::event_queue::BrokerIndex;
 use crate::history::running_hash;
 use crate::time::TICK_US;
 use crate::world::World;
-use crate::{keyed_calls, payload, redundancy, schedules, upgrade};
+use crate::{keyed_calls, named_jobs, payload, redundancy, schedules, upgrade};
 use mq_checker::Deadlines;
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
@@ -65,6 +65,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
     schedules::wait_for_ticks(world)?;
+    named_jobs::wait_for_endings(world)?;
     if world.config.has_keyed_calls {
         keyed_calls::wait_for_answer(world, healed_at_us)?;
     }

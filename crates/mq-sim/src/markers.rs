@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 161] = [
+pub const ALL: [&str; 168] = [
     "a bit of a journal flipped",
     "a bit of a state log flipped",
     "a broker crashed while a round was on its disk",
@@ -140,6 +140,13 @@ pub const ALL: [&str; 161] = [
     "decisions and groups: a lock was refused",
     "decisions: a half message was rolled back",
     "decisions: a record was recalled",
+    "jobs: a query followed a replacement",
+    "jobs: a redrive changed an outcome",
+    "jobs: a repeat found a job that had ended",
+    "jobs: a rescheduled job was delivered",
+    "jobs: a running job was to be replaced",
+    "jobs: a wait found its queue deleted",
+    "jobs: an outcome was forgotten",
     "late offsets met a coordinator that had forgotten their marker",
     "schedules: a partition corrected an agenda",
     "schedules: a tick fired after a clock was set back far",
@@ -180,6 +187,7 @@ pub(crate) fn is_of(name: &str, scenario: Scenario) -> bool {
         None => true,
         Some(("archive", _)) => matches!(scenario, Scenario::Swarm | Scenario::Archive),
         Some(("decisions", _)) => matches!(scenario, Scenario::Swarm | Scenario::Decisions),
+        Some(("jobs", _)) => scenario == Scenario::Jobs,
         Some(("schedules", _)) => scenario == Scenario::Schedules,
         Some(("standby", _)) => scenario == Scenario::Standby,
         Some(_) => scenario == Scenario::Swarm,

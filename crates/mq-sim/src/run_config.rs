@@ -9,6 +9,7 @@ use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
 use crate::job::JobOptions;
 use crate::lasting_fault::LastingFault;
+use crate::named_jobs::NamedJobOptions;
 use crate::random::Random;
 use crate::time::ClockJumps;
 use crate::upgrade;
@@ -54,6 +55,8 @@ pub enum Scenario {
     Standby,
     /// Any faults, and every run has recurring schedules and few other clients.
     Schedules,
+    /// No flipped bits, and every run has jobs with names, outcomes and waits, and few other clients.
+    Jobs,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -182,6 +185,8 @@ pub struct RunConfig {
     pub(crate) has_standby: bool,
     /// Whether the run has recurring schedules.
     pub(crate) has_schedules: bool,
+    /// `None`: the run has no jobs with names.
+    pub(crate) named_jobs: Option<NamedJobOptions>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
     /// The faults that begin when the others have ended, and stay. `None`: there are none, and brokers do not judge their
@@ -251,12 +256,14 @@ impl RunConfig {
             archive: None,
             has_standby: scenario == Scenario::Standby,
             has_schedules: false,
+            named_jobs: None,
             faults: draw_other_faults(random, seed, scenario, &groups, jobs.is_some()).chain(rot).collect(),
             lasting_faults: None,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         }
         .with_archive(extras.has_archive)
         .with_schedules(scenario)
+        .with_named_jobs(scenario)
         .with_lasting_faults(scenario == Scenario::Liveness)
         .with_journal_damage(scenario)
         .with_raise(scenario)
@@ -347,9 +354,9 @@ impl RunConfig {
         }
     }
 
-    /// With the lowest bound, a pull gets one new record, and the worker of the schedules would fall behind.
+    /// With the lowest bound, a pull gets one new record, and the workers of schedules and named jobs would fall behind.
     pub(crate) fn delivery_bound_ahead_count(&self) -> u64 {
-        let without_jobs = if self.has_skipping_schedule() { 64 } else { 1 };
+        let without_jobs = if self.has_skipping_schedule() || self.named_jobs.is_some() { 64 } else { 1 };
         self.jobs.map_or(without_jobs, |options| options.bound_ahead_count)
     }
 
@@ -504,6 +511,7 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
             | Scenario::Upgrades
             | Scenario::Standby
             | Scenario::Schedules
+            | Scenario::Jobs
     );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;

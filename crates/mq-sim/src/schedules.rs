@@ -43,10 +43,15 @@ impl RunConfig {
             return self;
         }
 
+        self.has_schedules = true;
+        self.with_few_clients(random)
+    }
+
+    /// Leaves most of a run's time to the feature of its scenario.
+    pub(crate) fn with_few_clients(mut self, random: &mut Random) -> RunConfig {
         while self.groups.members > 0 {
             self.groups = GroupOptions::draw(random);
         }
-        self.has_schedules = true;
         self.contest = None;
         self.jobs = None;
         self.publishers = None;

@@ -170,6 +170,7 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::Wake { broker, .. } => [54, *broker as u64, 0, 0],
         Event::Look => [55, 0, 0, 0],
         Event::SchedulesTurn => [56, 0, 0, 0],
+        Event::NamedJobsTurn => [57, 0, 0, 0],
         Event::AdminTurn => [15, 0, 0, 0],
         Event::Unreachable { broker, to, .. } => [20, *broker as u64, *to as u64, 0],
         Event::PeerDown { broker, peer } => [30, *broker as u64, *peer as u64, 0],

@@ -2,7 +2,7 @@
 //! process or hold up the shard's thread between two effects.
 
 use crate::broker::{Broker, ExitReason};
-use crate::clients::HIDDEN_TOPICS;
+use crate::clients::{COMPANION, HIDDEN_TOPICS, SCHEDULED};
 use crate::compaction::Compaction;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
@@ -251,6 +251,9 @@ fn show_view_to_judges(
     if let Some(judge) = &mut context.tick_judge {
         judge.published(quorum, view);
     }
+    if let Some(judge) = &mut context.job_judge {
+        judge.published(quorum, view, context.history.batches(), context.queue.now_us());
+    }
     context.archive.as_mut().map_or(Ok(()), |archive| archive.judge.published(quorum, view))
 }
 
@@ -264,7 +267,10 @@ fn show_to_judges(image: &Arc<mq_model::image::Image>, context: &mut SimContext)
     if let Some(quorum) = context.queue_judge.as_mut().and_then(|judge| judge.observe_image(image)) {
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
     }
-    let trimmed = [crate::clients::COMPANION, crate::clients::SCHEDULED, crate::schedules::TICKS];
+    if let Some(judge) = &mut context.job_judge {
+        judge.observe_image(image);
+    }
+    let trimmed = [COMPANION, SCHEDULED, crate::schedules::TICKS, crate::named_jobs::TASKS];
     for topic in trimmed.into_iter().filter_map(|name| image.topic(name)) {
         let quorum = topic.partitions[0].quorum;
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });

@@ -22,7 +22,7 @@ const RAISED_US_MAX: u64 = 10_000_000;
 
 /// Half of the runs start at the newest level, and the others at that of the previous release.
 pub(crate) fn draw_first_level(random: &mut Random, scenario: Scenario) -> Level {
-    let needs_newest = matches!(scenario, Scenario::Standby | Scenario::Schedules);
+    let needs_newest = matches!(scenario, Scenario::Standby | Scenario::Schedules | Scenario::Jobs);
     if (!random.one_in(2) && scenario != Scenario::Upgrades) || needs_newest {
         return NEWEST;
     }

@@ -10,6 +10,7 @@ use crate::event_queue::{BrokerIndex, Event, EventQueue};
 use crate::failover::report_down;
 use crate::faults::{FaultInjector, Kill};
 use crate::history::History;
+use crate::named_jobs::JobJudge;
 use crate::network::Network;
 use crate::queue_judge::QueueJudge;
 use crate::random::Random;
@@ -49,11 +50,15 @@ impl World {
                 config.deadlines(),
                 is_printed,
                 config.compaction.is_some(),
-                config.archive.is_some() || config.has_keyed_calls || config.has_schedules,
+                config.archive.is_some()
+                    || config.has_keyed_calls
+                    || config.has_schedules
+                    || config.named_jobs.is_some(),
             ),
             archive: config.archive.map(|options| crate::archive::ArchiveWorld::new(config.seed, options)),
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             tick_judge: config.has_schedules.then(TickJudge::default),
+            job_judge: config.named_jobs.map(|options| JobJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
             newest_image: Arc::default(),
             waiting_cleanups: Default::default(),
@@ -148,6 +153,7 @@ impl World {
                 return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
             }
             Event::SchedulesTurn => return self.run_schedules(),
+            Event::NamedJobsTurn => return self.run_named_jobs(),
             Event::Tick { .. } => return self.in_broker(event).and_then(|()| self.judge_ticks()),
             Event::Look => self.look(),
             Event::AdminTurn => self.administer(),

@@ -16,8 +16,8 @@ use crate::{
 };
 
 /// Each scenario of the simulator with its share of the time, in percent.
-pub const SCENARIOS: [(&str, u32); 14] = [
-    ("swarm", 18),
+pub const SCENARIOS: [(&str, u32); 15] = [
+    ("swarm", 16),
     ("calm", 1),
     ("network", 3),
     ("disk", 3),
@@ -31,6 +31,7 @@ pub const SCENARIOS: [(&str, u32); 14] = [
     ("upgrades", 6),
     ("standby", 6),
     ("schedules", 2),
+    ("jobs", 2),
 ];
 /// The share of the seeds that are run twice and compared, in percent of the time.
 const TWICE_PERCENT: u32 = 4;

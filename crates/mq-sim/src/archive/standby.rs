@@ -72,6 +72,7 @@ impl<'a> Pair<'a> {
         let mut config = RunConfig {
             compaction: primary.config.compaction,
             jobs: None,
+            named_jobs: None,
             moves: false,
             has_schedules: primary.config.has_schedules,
             // No client reads a standby, so only the scrub finds its flipped bits.

@@ -9,6 +9,7 @@ mod decisions;
 mod groups;
 mod jobs;
 mod metadata;
+mod named_jobs;
 mod producer;
 mod publishers;
 mod schedules;
@@ -34,6 +35,7 @@ use mq_checker::history::{self, Fact};
 use mq_model::api::{Error, Reply};
 use mq_model::image::Image;
 use mq_types::QuorumId;
+use named_jobs::{JobUserCall, JobUsers};
 pub(crate) use producer::Sequences;
 use producer::{ProduceAttempt, Producer};
 use publishers::PublisherCall;
@@ -48,7 +50,7 @@ use transactions::{TransactionCall, Transactions};
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 11] = [
+pub(crate) const HIDDEN_TOPICS: [&str; 12] = [
     LEDGER,
     CALLS,
     crate::job::JOBS,
@@ -59,6 +61,7 @@ pub(crate) const HIDDEN_TOPICS: [&str; 11] = [
     SCHEDULED,
     decisions::METERED,
     crate::schedules::TICKS,
+    crate::named_jobs::TASKS,
     crate::archive::RESTORED,
 ];
 
@@ -94,6 +97,7 @@ enum Purpose {
     Publisher(PublisherCall),
     Decision(DecisionCall),
     Schedules,
+    NamedJob(JobUserCall),
     Controller(AdminAction),
 }
 
@@ -112,6 +116,7 @@ pub(crate) struct Clients {
     pub(crate) publishers: Option<Publishers>,
     pub(crate) decisions: Decisions,
     owner: Owner,
+    pub(crate) job_users: JobUsers,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -153,6 +158,7 @@ impl Clients {
             publishers: config.publishers.map(|route| Publishers::new(config.seed, config.brokers, route)),
             decisions: Decisions::new(config),
             owner: Owner::new(config),
+            job_users: JobUsers::new(config.seed),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -187,6 +193,9 @@ impl Clients {
         }
         if self.config.has_schedules {
             context.schedule_after(0, Event::SchedulesTurn);
+        }
+        if self.config.named_jobs.is_some() {
+            context.schedule_after(0, Event::NamedJobsTurn);
         }
         for number in 0..self.config.load.producers {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
@@ -334,6 +343,7 @@ impl Clients {
             Purpose::Publisher(call) => self.publisher_answered(call, Some(answer), context.now_us()),
             Purpose::Decision(call) => self.decisions.answered(call, Some(answer)),
             Purpose::Schedules => self.owner.answered(&answer),
+            Purpose::NamedJob(call) => self.job_users.answered(call, Some(answer), context.now_us()),
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -372,6 +382,7 @@ impl Clients {
             Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, None, context.now_us()),
             Purpose::Decision(call) => self.decisions.answered(call, None),
+            Purpose::NamedJob(call) => self.job_users.answered(call, None, context.now_us()),
             Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer | Purpose::Schedules => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;

@@ -35,6 +35,9 @@ const TRIMS_TOO_EARLY: &[&str] = &["clock_set_back", "every_time_is", "wrong_clo
 /// The bugs that need a damaged journal. Only a settled cluster with all its brokers gets one.
 const OF_JOURNAL_DAMAGE: &[&str] = &["by_truncation", "despite_receipt", "journal_users", "damaged_tail"];
 
+/// The files with the rules of named jobs.
+const OF_JOBS: &[&str] = &["/state/jobs", "/leader/naming", "/leader/job_"];
+
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
@@ -166,6 +169,7 @@ const HINTS: &[(Hint, &[&str])] = &[
         Hint::Run(|run| !run.has_wrong_clocks()),
         &[
             "recall",
+            "reschedule",
             "scheduled",
             "delay_ignored",
             "postponement",
@@ -209,6 +213,11 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
         Scenario::Standby
     } else if is_in("/schedules/") || is_in("/partition/ticks") {
         Scenario::Schedules
+    } else if bug.ends_with("without_jobs")
+        || bug.starts_with("reschedule")
+        || OF_JOBS.iter().any(|it| is_in(it))
+    {
+        Scenario::Jobs
     } else if is_in("archive/")
         || is_in("/backups")
         || bug.starts_with("eviction")

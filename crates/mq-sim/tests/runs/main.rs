@@ -87,6 +87,15 @@ fn schedules_fire_each_tick_once_during_faults() {
 }
 
 #[test]
+fn named_jobs_keep_their_names_and_outcomes_during_faults() {
+    let report = run_plan(&plan(0..2, Scenario::Jobs));
+    check(&report, 2);
+    for marker in ["jobs: a running job was to be replaced", "jobs: a rescheduled job was delivered"] {
+        assert!(report.markers[markers::index_of(marker)] > 0, "never: {marker}");
+    }
+}
+
+#[test]
 fn the_level_is_raised_during_faults() {
     let report = run_plan(&plan(0..2, Scenario::Upgrades));
     check(&report, 2);
@@ -131,7 +140,8 @@ fn scenarios_keep_their_names_on_the_command_line() {
             "liveness",
             "upgrades",
             "standby",
-            "schedules"
+            "schedules",
+            "jobs"
         ]
     );
 }

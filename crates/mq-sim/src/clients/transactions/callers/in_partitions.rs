@@ -173,8 +173,11 @@ impl Walk {
         }
 
         let values = Vec::from_iter(request.records.iter().map(|record| judge::value(self.serial, *record)));
-        let batch = payload::of_call(None, None, &values)
-            .with_call_keys(Some(Arc::new(CallKeys { keys, partition_count, jobs: Vec::new() })));
+        let batch = payload::of_call(None, None, &values).with_call_keys(Some(Arc::new(CallKeys {
+            keys,
+            partition_count,
+            jobs: Vec::new(),
+        })));
         (
             quorum,
             ClientRequest::Produce(Produce {
