@@ -34,6 +34,7 @@ FEATURES = [
     "key-order-64-keys",
     "key-fair",
     "rate-limit",
+    "named",
     "priority",
     "delay",
     "retry",
@@ -47,10 +48,11 @@ FEATURES = [
     "one-caller",
     "one-caller-once",
     "round-trip",
+    "call",
 ]
 
-#: The broker alone implements these, so one library is enough to measure them.
-ONLY_IN_GO = {"key-fair", "rate-limit"}
+#: The features that only the Go program has. The broker alone implements the first two, and jobs.py has the others for Node.js.
+ONLY_IN_GO = {"key-fair", "rate-limit", "named", "call"}
 
 #: For each library, the commands that build its program and the one that runs it, all in BUILD.
 CLIENTS: dict[str, tuple[list[str], str]] = {
@@ -67,7 +69,7 @@ CLIENTS: dict[str, tuple[list[str], str]] = {
 
 
 def reference_of(feature: str) -> str:
-    return "one-caller" if feature.startswith(("one-caller", "round-trip")) else "plain"
+    return "one-caller" if feature.startswith(("one-caller", "round-trip", "call")) else "plain"
 
 
 def build(client: str) -> None:

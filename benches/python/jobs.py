@@ -3,9 +3,10 @@
 Each request handler enqueues one job of 200 bytes with an idempotency key and waits for the confirmation, and workers
 acknowledge each job separately. The clients are in benches/jobs: generated Go stubs, or a library against NATS's client in the
 same language. mq has its default configuration, and so syncs before each confirmation.
-NATS runs twice: with its defaults, which do not sync, and with `sync_interval: always`.
+NATS runs twice: with its defaults, which do not sync, and with `sync_interval: always`. With one broker, the Node.js library is also
+compared with BullMQ on a default Redis, which does not sync; in the loads with results, only with that.
 
-Needs Linux and Go, and Node.js or Maven for those clients. The data is kept in target/tmp, which must be on a real disk.
+Needs Linux and Go, and Node.js with redis-server or Maven for those clients. The data is kept in target/tmp, which must be on a real disk.
 """
 
 import argparse
@@ -35,6 +36,8 @@ LOADS = {
     "many-queues": "-rate 1000 -queues 200 -workers 1 -prefetch 8",
     "full": "-callers 256",
     "full-no-keys": "-callers 256 -dedup=false",
+    "results": "-callers 256 -named",
+    "results-awaited": "-callers 256 -await",
 }
 
 #: For each client, the commands that build it and the one that runs it. Those for Node.js and Java have only the full loads.
@@ -68,7 +71,7 @@ class Side:
     """The servers of one system."""
 
     name: str
-    #: The directory of mqd; None: the side is NATS.
+    #: The directory of mqd; None: the side is NATS, or BullMQ on Redis.
     programs: Path | None
     port: int
     servers: list[subprocess.Popen[bytes]] = field(default_factory=list)
@@ -90,6 +93,9 @@ def server_command(side: Side, index: int, brokers_count: int, data: Path) -> li
         command += ["--grpc-listen", f"127.0.0.1:{port}", "--peer-listen", peers[index]]
         command += ["--admin-listen", f"127.0.0.1:{port + 2}"]
         return command + (["--seeds", ",".join(peers)] if brokers_count > 1 else [])
+
+    if side.name == "bullmq":
+        return ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", str(data)]
 
     jetstream = {"store_dir": str(data / str(port))}
     if side.name == "nats-synced":
@@ -155,7 +161,8 @@ def usage(side: Side, data: Path) -> Figures:
 def run_round(side: Side, load: str, options: argparse.Namespace, data: Path) -> Figures:
     flags = LOADS[load].split()
     mq = "mq" if options.client == "stubs" else "mq-library"
-    command = [*CLIENTS[options.client][1].split(), "-server", mq if side.programs else "nats", "-for", f"{options.seconds}s", *flags]
+    peer = "bullmq" if side.name == "bullmq" else "nats"
+    command = [*CLIENTS[options.client][1].split(), "-server", mq if side.programs else peer, "-for", f"{options.seconds}s", *flags]
     command += ["-address", f"127.0.0.1:{side.port}", "-replicas", str(len(side.servers))]
     os.sync()
     with subprocess.Popen(command, cwd=BUILD, stdout=subprocess.PIPE) as client:
@@ -222,18 +229,22 @@ def main() -> None:
     parser.add_argument("--json", type=Path, metavar="FILE", help="also append all rounds to this file")
     options = parser.parse_intermixed_args()
     known = [load for load in LOADS if options.client in ("stubs", "go") or load.startswith("full")]
+    known = [load for load in known if not load.startswith("results")]
+    known += ["results", "results-awaited"] if options.client == "node" else []
     if unknown := set(options.loads) - set(known):
         parser.error(f"the client {options.client} has no load {', '.join(sorted(unknown))}")
 
     systems: dict[str, Path | None] = {"mq": options.programs}
     systems |= {"other": options.other} if options.other else {}
     systems |= {} if options.without_nats else {"nats": None, "nats-synced": None}
+    systems |= {"bullmq": None} if options.client == "node" and options.brokers == 1 else {}
     sides = [Side(name, programs, FIRST_PORT + 50 * at) for at, (name, programs) in enumerate(systems.items())]
 
     build(options.client)
     (ROOT / "target" / "tmp").mkdir(exist_ok=True)
     for load in options.loads or known:
-        rounds = measure(load, sides, options)
+        able = [side for side in sides if not (load.startswith("results") and side.name.startswith("nats"))]
+        rounds = measure(load, able, options)
         report(load, rounds)
         if options.json:
             append_json(options.json, f"{options.client}, {options.brokers}: {load}", rounds)

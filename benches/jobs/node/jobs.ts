@@ -1,7 +1,8 @@
-// The full loads of main.go, with the Node.js clients of mq and NATS. Prints one line of JSON.
+// The full loads of main.go, with the Node.js clients of mq and NATS, and with BullMQ. Prints one line of JSON.
 import { setTimeout as sleep } from "node:timers/promises";
 import { AckPolicy, jetstream, jetstreamManager, RetentionPolicy } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
+import { Queue, QueueEvents, Worker } from "bullmq";
 import { Client } from "mq-client";
 
 const WORKERS_COUNT = 8;
@@ -13,18 +14,26 @@ interface Server {
   /** Resolves when the job is confirmed. */
   enqueue(id: string | undefined, job: Uint8Array): Promise<unknown>;
   /** Starts a worker on its own connection. */
-  work(handle: () => void): Promise<unknown>;
+  work(handle: () => string | undefined): Promise<unknown>;
 }
 
 const flag = (name: string): string => process.argv[process.argv.indexOf(name) + 1];
 const address = flag("-address");
 const queue = `q${Date.now()}`;
+/** Whether each caller waits for the result of its job. */
+const awaitsResults = process.argv.includes("-await");
+/** Whether each job has an ID and a result, which the server keeps. */
+const hasResults = awaitsResults || process.argv.includes("-named");
 
 async function mq(): Promise<Server> {
   const client = new Client({ brokers: address });
   await client.createTopic(queue);
   return {
-    enqueue: (_, value) => client.send(queue, { value }),
+    enqueue: async (id, value) => {
+      if (!hasResults) return client.send(queue, { value });
+      const job = await client.enqueue(queue, { value }, { id });
+      return awaitsResults ? job.result() : job;
+    },
     work: async (handle) => {
       void new Client({ brokers: address }).work({ group: "workers", topics: queue, prefetch: PREFETCH }, handle);
     },
@@ -52,12 +61,33 @@ async function nats(): Promise<Server> {
   };
 }
 
-const server = await (flag("-server") === "nats" ? nats() : mq());
+async function bullmq(): Promise<Server> {
+  const [host, port] = address.split(":");
+  const connection = { host, port: Number(port) };
+  const jobs = new Queue(queue, { connection });
+  const events = awaitsResults ? new QueueEvents(queue, { connection }) : undefined;
+  await events?.waitUntilReady();
+  jobs.setMaxListeners(0);
+  return {
+    enqueue: async (id, value) => {
+      const options = hasResults ? { jobId: `job-${id}` } : { removeOnComplete: true };
+      const job = await jobs.add("job", Buffer.alloc(value.length, "x").toString(), options);
+      return events ? job.waitUntilFinished(events) : job;
+    },
+    work: (handle) => new Worker(queue, async () => handle(), { connection, concurrency: PREFETCH }).waitUntilReady(),
+  };
+}
+
+const server = await ({ nats, bullmq }[flag("-server")] ?? mq)();
 const hasIds = !process.argv.includes("-dedup=false");
 const job = new Uint8Array(200);
 let sentCount = 0;
 let doneCount = 0;
-for (let worker = 0; worker < WORKERS_COUNT; worker++) await server.work(() => doneCount++);
+const handle = (): string | undefined => {
+  doneCount++;
+  return hasResults ? `result ${doneCount}` : undefined;
+};
+for (let worker = 0; worker < WORKERS_COUNT; worker++) await server.work(handle);
 
 async function run(lengthMs: number): Promise<{ jobs: number; rate: number }> {
   const began = performance.now();
