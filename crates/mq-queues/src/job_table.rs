@@ -2,13 +2,14 @@
 //!
 //! A pending job is in two maps. Everything that only some jobs have is kept apart.
 
+use crate::offset_map::OffsetMap;
 use mq_model::queues::{Ending, JobName, StoredJob, StoredOutcome};
 use mq_types::Offset;
 use mq_types::batch::KeyHash;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-/// The memory of a job and of its name's index, in trees whose nodes are half full and two thirds full.
+/// The memory of a job and of its name's index, with the room that their pages and nodes leave unused.
 const JOB_BYTES: u64 = 96;
 /// The memory of an entry in a map of numbers.
 const NUMBER_BYTES: u64 = 32;
@@ -46,7 +47,7 @@ impl JobOutcome {
 /// See [`StoredJob`] for the meaning of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JobTable {
-    jobs: BTreeMap<Offset, Job>,
+    jobs: OffsetMap<Job>,
     /// The named jobs, by the first 64 bits of their names.
     names: BTreeSet<(u64, Offset)>,
     dues_ms: BTreeMap<Offset, i64>,
@@ -60,7 +61,7 @@ pub(crate) struct JobTable {
 
 impl JobTable {
     pub(crate) fn is_empty(&self) -> bool {
-        self.jobs.is_empty()
+        self.jobs.len() == 0
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
@@ -78,17 +79,17 @@ impl JobTable {
     }
 
     pub(crate) fn get(&self, offset: Offset) -> Option<Job> {
-        self.jobs.get(&offset).copied()
+        self.jobs.get(offset)
     }
 
     pub(crate) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = Offset> {
-        self.jobs.range(offsets.start..offsets.end.max(offsets.start)).map(|(offset, _)| *offset)
+        self.jobs.within(offsets).map(|(offset, _)| offset)
     }
 
     /// The jobs with this name, from the oldest.
     pub(crate) fn named(&self, name: JobName) -> impl DoubleEndedIterator<Item = Offset> {
         let similar = self.names.range((name.high, Offset(0))..=(name.high, Offset::MAX));
-        similar.map(|(_, offset)| *offset).filter(move |offset| self.jobs[offset].name() == Some(name))
+        similar.map(|(_, offset)| *offset).filter(move |offset| self.get(*offset).and_then(Job::name) == Some(name))
     }
 
     pub(crate) fn due_ms(&self, offset: Offset) -> Option<i64> {
@@ -96,7 +97,7 @@ impl JobTable {
     }
 
     pub(crate) fn set_due_ms(&mut self, offset: Offset, due_ms: i64) {
-        if self.jobs.contains_key(&offset) {
+        if self.get(offset).is_some() {
             self.dues_ms.insert(offset, due_ms);
         }
     }
@@ -162,7 +163,7 @@ impl JobTable {
     }
 
     pub(crate) fn remove(&mut self, offset: Offset) {
-        let Some(job) = self.jobs.remove(&offset) else { return };
+        let Some(job) = self.jobs.remove(offset) else { return };
         if let Some(name) = job.name() {
             self.names.remove(&(name.high, offset));
         }
@@ -175,7 +176,7 @@ impl JobTable {
 
     /// The jobs at these offsets, as a snapshot has them.
     pub(crate) fn stored(&self, offsets: Range<Offset>) -> impl Iterator<Item = StoredJob> {
-        self.jobs.range(offsets).map(|(&offset, &job)| StoredJob {
+        self.jobs.within(offsets).map(|(offset, job)| StoredJob {
             offset: offset.0,
             name: job.name(),
             call: job.call,

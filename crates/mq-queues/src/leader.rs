@@ -103,6 +103,8 @@ pub struct Leader {
     scanned: Vec<(Scan, Result<Scanned, String>)>,
     names: NamesInFlight,
     waits: JobWaits,
+    /// See [`TurnContext::last_tracking`].
+    last_tracking: Index,
     /// The first entry that this leader may have proposed.
     first_entry: Index,
     /// The newest entry with commands, or with the batch that they announce.
@@ -272,6 +274,7 @@ impl Leader {
         }
         context.locks_left = context.limits.locks_max_count.saturating_sub(self.taken_count());
         context.surplus_until_ms = outcomes::surplus_until_ms(context.state, &context.limits);
+        context.last_tracking = self.last_tracking;
         self.fullness.measure(context);
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
             if let Some(queue) = self.queues.get_mut(&scan.queue) {
@@ -308,6 +311,7 @@ impl Leader {
         if commands.is_some() {
             self.last_entry = context.entry;
         }
+        self.last_tracking = context.last_tracking;
         self.fullness.note_proposed(self.last_entry, context);
         self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
         let applied =

@@ -35,6 +35,7 @@ mod job_table;
 mod key_rests;
 mod leader;
 mod listing;
+mod offset_map;
 mod scan;
 mod state;
 mod ttl;

@@ -90,7 +90,7 @@ impl JobCalls<'_> {
     fn check_topic(self, topic: &Topic) -> Result<(), Error> {
         let image = self.client.node().images.current();
         image.require(JOBS)?;
-        let is_stream = image.declared_queue(topic).is_some_and(|declared| declared.is_stream());
+        let is_stream = image.declared_queue(topic).is_some_and(DeclaredQueue::is_stream);
         if is_stream || topic.is_companion() || topic.name == DELAYED_MESSAGES_TOPIC {
             return Err(invalid("topic", "an AMQP stream and the broker's own topics have no jobs"));
         }

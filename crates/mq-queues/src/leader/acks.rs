@@ -134,7 +134,7 @@ impl Queue {
                 self.totals.count_ack(age_ms.max(0).cast_unsigned());
             }
         }
-        if context.state.jobs.get(offset).is_some() {
+        if context.may_keep_outcome(offset) {
             context.results_bytes += result.map_or(0, <[u8]>::len);
         }
         self.finish(offset, || Ending::success(result), context);
@@ -343,11 +343,11 @@ impl Queue {
         Ok(open.len() as u64)
     }
 
-    /// Cancels a job that is not settled. An earlier command of this entry may be the one that makes its outcome kept.
+    /// Cancels a job that is not settled.
     pub(super) fn cancel_job(&mut self, offset: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
         context.backlog(self.id).status(offset).map_or(Ok(()), |status| check_cancellable(status, context))?;
         self.note_cancelled(offset);
-        self.change(offset, Change::Finish(Ending::of(JobState::Cancelled)), context);
+        self.finish(offset, || Ending::of(JobState::Cancelled), context);
         Ok(())
     }
 

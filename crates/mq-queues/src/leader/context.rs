@@ -5,10 +5,11 @@ use crate::command::CommandsBuilder;
 use crate::listing::Listing;
 use crate::scan::Scan;
 use crate::state::QueueState;
+use crate::state::jobs::NO_QUEUE;
 use mq_model::Now;
 use mq_model::api::{self, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{Borrow, Reply, Summary};
+use mq_model::queues::{Borrow, Change, Reply, Summary};
 use mq_types::{Index, Offset, QuorumId, Term};
 use std::ops::Range;
 
@@ -157,6 +158,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) image: &'a Image,
     pub(super) limits: Limits,
     pub(super) commands: CommandsBuilder,
+    /// The newest entry that makes the partition keep the outcomes of records without a name.
+    pub(super) last_tracking: Index,
     /// The size of the results in `commands`.
     pub(super) results_bytes: usize,
     /// The outcomes up to this time must be forgotten early.
@@ -188,6 +191,7 @@ impl<'a> TurnContext<'a> {
             surplus_until_ms: None,
             limits: turn.limits,
             commands: CommandsBuilder::default(),
+            last_tracking: Index(0),
             results_bytes: 0,
             locks_left: 0,
             is_full: false,
@@ -213,6 +217,19 @@ impl<'a> TurnContext<'a> {
             return api::Error::NoLeader { retry_after_ms: api::NO_LEADER_RETRY_MS };
         }
         api::Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
+    }
+
+    /// Proposes to keep the outcome of a record.
+    pub(super) fn track(&mut self, offset: Offset) {
+        if self.state.jobs.get(offset).is_none() {
+            self.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
+            self.last_tracking = self.entry;
+        }
+    }
+
+    /// Whether the outcome of a record may be kept by the time that the commands of this turn are applied.
+    pub(super) fn may_keep_outcome(&self, offset: Offset) -> bool {
+        self.applied < self.last_tracking || self.state.jobs.get(offset).is_some()
     }
 
     pub(super) fn now_ms(&self) -> u64 {

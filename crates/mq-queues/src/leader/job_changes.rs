@@ -79,7 +79,7 @@ impl Leader {
 
     fn cancel_job(&mut self, offset: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
         let state = context.state;
-        context.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
+        context.track(offset);
         for queue in self.queues.values_mut().filter(|queue| state.is_unfinished(queue.id, offset)) {
             queue.cancel_job(offset, context)?;
         }
@@ -113,7 +113,7 @@ impl Leader {
         }
 
         for &offset in offsets {
-            context.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
+            context.track(offset);
             context.commands.add(NO_QUEUE, Change::Reschedule(due_ms), offset.alone());
             // A blocked job is taken too: an entry on its way may unblock it, and a scan would then find the old time.
             for queue in self.queues.values_mut().filter(|queue| state.is_unfinished(queue.id, offset)) {

@@ -126,12 +126,13 @@ impl JobWaits {
             }
         }
 
-        let untracked = offsets.iter().filter(|offset| context.state.jobs.get(**offset).is_none());
+        let state = context.state;
+        let untracked = offsets.iter().filter(|offset| state.jobs.get(**offset).is_none());
         for offset in untracked.filter(|_| wait_ms > 0) {
             if let Err(refusal) = context.limits.check_room_for_jobs(context.state) {
                 return context.outputs.push(Output::Reply(id, Err(refusal)));
             }
-            context.commands.add(NO_QUEUE, Change::Track(()), offset.alone());
+            context.track(*offset);
         }
 
         if offsets.len() < wait.query.jobs.len() || context.now_ms() >= wait.deadline_ms {

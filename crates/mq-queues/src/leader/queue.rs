@@ -381,7 +381,7 @@ impl Queue {
             return taken.lock().is_some();
         }
         let status = state.backlogs.get(&self.id).and_then(|backlog| backlog.status(offset));
-        now_ms < self.grace_ends_ms && offset < self.inherited_bound && status.is_some_and(|it| it.is_ready())
+        now_ms < self.grace_ends_ms && offset < self.inherited_bound && status.is_some_and(Status::is_ready)
     }
 
     pub(super) fn lacks_priority(&self, status: &Status) -> bool {
@@ -437,7 +437,7 @@ impl Queue {
 
     /// Settles a record. `ending` is logged only for a job whose outcome is kept.
     pub(super) fn finish(&mut self, offset: Offset, ending: impl FnOnce() -> Ending, context: &mut TurnContext<'_>) {
-        let is_kept = context.state.jobs.get(offset).is_some();
+        let is_kept = context.may_keep_outcome(offset);
         self.change(offset, if is_kept { Change::Finish(ending()) } else { Change::Settle(()) }, context);
     }
 

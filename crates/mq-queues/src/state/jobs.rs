@@ -5,7 +5,7 @@
 
 use super::{QueueState, Transitions};
 use crate::backlog::{ALL, Transition};
-use crate::job_table::JobOutcome;
+use crate::job_table::{Job, JobOutcome};
 use mq_model::queues::{
     Change, Deferral, Ending, JobName, JobState, NewJob, NewJobs, RunningJob, Status, StoredJob,
 };
@@ -71,7 +71,7 @@ impl QueueState {
                 continue;
             }
             for offset in Vec::from_iter(self.jobs.within(offsets.clone())) {
-                names.extend(self.jobs.get(offset).and_then(|job| job.name()));
+                names.extend(self.jobs.get(offset).and_then(Job::name));
                 if to.is_none() {
                     let death = from.death.as_deref().filter(|_| !planted!("settled_dead_job_changes_outcome"));
                     let ending = death.map(Ending::of_death).or_else(|| ending.cloned());

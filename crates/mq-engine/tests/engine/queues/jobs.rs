@@ -325,3 +325,29 @@ fn a_later_queue_skips_the_jobs_that_were_cancelled_or_replaced() {
     queue.configure(&[]);
     assert_eq!(queue.pull_all(), [2]);
 }
+
+#[test]
+fn a_job_without_a_name_that_ends_just_after_its_wait_began_keeps_its_outcome() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN]);
+    let tokens = queue.pull(1);
+    let jobs = vec![JobRef { name: None, offset: Some(0) }];
+    let wait = queue.ask(Operation::QueryJobs(JobQuery { jobs, wait_ms: 3_000, owner: None }));
+    (0..3).for_each(|_| queue.broker.turn()); // nothing is committed without a sync
+    queue.succeed(&tokens, b"");
+    assert_eq!(queue.awaited(wait).map(|status| status.state()), Some(Succeeded));
+}
+
+#[test]
+fn a_replacement_keeps_a_time_that_it_gets_while_the_running_job_ends() {
+    let mut queue = Queue::with(&[]);
+    assert!(queue.enqueue(job(0)));
+    let acks = vec![Ack::new(Verdict::Accept, queue.pull(1))];
+    assert!(queue.enqueue(replacing(0)));
+    queue.ask(Operation::Acknowledge(Acknowledge { acks }));
+    queue.broker.turn();
+    queue.change_job(named(0), Some(5_000)).unwrap();
+    assert_eq!([queue.pull_all(), queue.pull_all()].concat(), [0; 0]);
+    queue.broker.pass(5_100);
+    assert_eq!(queue.pull_all(), [1]);
+}
