@@ -4,6 +4,7 @@ mod advice;
 mod faults;
 mod fencing;
 mod identifiers;
+mod jobs;
 mod keys;
 mod last_copy;
 mod packs;
