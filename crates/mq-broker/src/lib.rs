@@ -79,12 +79,13 @@ pub use queueing::{
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,
     CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DeletionCalls, Deletions, DiagnosisCalls,
-    DiskUse, Enlisted, Fencing, FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle,
-    Held, KafkaAcls, KeyedCalls, KeyedOutcomes, LostStore, OperationCalls, PartitionDiskUse, Permissions,
-    ProducerGroups, PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition,
-    RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples, ScheduleCalls, ScheduleSet,
-    ScheduleState, SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls,
-    VisibleSchedule, Watcher, EnqueuedJob, JobAddress, JobAnswers, JobCalls, JobPlace, JobWatch, SentJob,
+    DiskUse, Enlisted, EnqueuedJob, Fencing, FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls,
+    HalfHandle, Held, JobAddress, JobAnswers, JobCalls, JobPlace, JobWatch, KafkaAcls, KeyedCalls,
+    KeyedOutcomes, LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups,
+    PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
+    RemotingBroker, RestoreRequest, RouteCalls, Samples, ScheduleCalls, ScheduleSet, ScheduleState,
+    SelectedConnections, SentJob, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls,
+    VisibleSchedule, Watcher,
 };
 pub use weak_list::WeakList;
 

@@ -119,7 +119,9 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .add_service(ClusterServiceServer::new(Cluster).accept_compressed(Gzip))
         .add_service(GroupServiceServer::new(Group).accept_compressed(Gzip))
         .add_service(QueueServiceServer::new(Queue).accept_compressed(Gzip))
-        .add_service(JobServiceServer::new(Jobs).accept_compressed(Gzip).max_decoding_message_size(decode_bytes_max))
+        .add_service(
+            JobServiceServer::new(Jobs).accept_compressed(Gzip).max_decoding_message_size(decode_bytes_max),
+        )
         .add_service(BackupServiceServer::new(Backups).accept_compressed(Gzip))
         .add_service(SearchServiceServer::new(Searches).accept_compressed(Gzip))
         .add_service(StatsServiceServer::new(Stats).accept_compressed(Gzip))

@@ -89,7 +89,9 @@ impl JobTable {
     /// The jobs with this name, from the oldest.
     pub(crate) fn named(&self, name: JobName) -> impl DoubleEndedIterator<Item = Offset> {
         let similar = self.names.range((name.high, Offset(0))..=(name.high, Offset::MAX));
-        similar.map(|(_, offset)| *offset).filter(move |offset| self.get(*offset).and_then(Job::name) == Some(name))
+        similar
+            .map(|(_, offset)| *offset)
+            .filter(move |offset| self.get(*offset).and_then(Job::name) == Some(name))
     }
 
     pub(crate) fn due_ms(&self, offset: Offset) -> Option<i64> {

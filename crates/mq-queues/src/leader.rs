@@ -52,20 +52,20 @@ mod woken;
 use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
+use crate::state::jobs::NO_QUEUE;
 use context::{Output, PartitionTurn, TurnContext};
 use deferred_locks::DeferredLocks;
 use fullness::Fullness;
 use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
-use crate::state::jobs::NO_QUEUE;
 use job_waits::JobWaits;
-use naming::NamesInFlight;
 use mq_model::Alarm;
 use mq_model::api::{Error, RequestId};
 use mq_model::image::DeclaredQueue;
 use mq_model::invariants::Check;
 use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary, TtlChange};
 use mq_types::{BrokerId, Index, Offset, Term};
+use naming::NamesInFlight;
 use queue::{OpenQueues, Queue};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -131,9 +131,11 @@ impl Leader {
 
     /// Whether pulls wait for records, or queries for jobs. [`Leader::alarm`] covers their deadlines.
     pub fn has_pulls(&self) -> bool {
-        !self.waits.is_empty() || self.queues
-            .values()
-            .any(|queue| !queue.pulls.is_empty() || queue.handover.waiting_requests().next().is_some())
+        !self.waits.is_empty()
+            || self
+                .queues
+                .values()
+                .any(|queue| !queue.pulls.is_empty() || queue.handover.waiting_requests().next().is_some())
     }
 
     /// The commands that wait for another write. The replica must propose them as the entry with this index.
@@ -350,7 +352,8 @@ impl Leader {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
                     let queue = self.queues.entry(listed.id).or_insert(Box::new(queue));
                     leases::restore_locks(queue, context);
-                    queue.paused_until = self.recalling.values().copied().fold(self.names.last_replacement, Index::max);
+                    queue.paused_until =
+                        self.recalling.values().copied().fold(self.names.last_replacement, Index::max);
                 }
                 (_, None) => {
                     let from = opening_offset(listed, context);
@@ -383,9 +386,15 @@ impl Leader {
         }
         match request.operation {
             Some(Operation::Recall(recall)) => Ok(Some(Reply::Changed(self.recall(recall, context)?))),
-            Some(Operation::FindJobs(new)) => Ok(Some(Reply::FoundJobs(self.names.find_jobs(&new, context.state)))),
-            Some(Operation::ChangeJob(change)) => Ok(Some(Reply::Changed(self.change_job(&change, context)?))),
-            Some(Operation::QueryJobs(query)) if request.queue == NO_QUEUE || self.queues.contains_key(&request.queue) => {
+            Some(Operation::FindJobs(new)) => {
+                Ok(Some(Reply::FoundJobs(self.names.find_jobs(&new, context.state))))
+            }
+            Some(Operation::ChangeJob(change)) => {
+                Ok(Some(Reply::Changed(self.change_job(&change, context)?)))
+            }
+            Some(Operation::QueryJobs(query))
+                if request.queue == NO_QUEUE || self.queues.contains_key(&request.queue) =>
+            {
                 self.waits.query(id, request.queue, query, &self.queues, context);
                 Ok(None)
             }
@@ -445,10 +454,15 @@ impl Leader {
             Operation::RollBackProvisionally(rollback) => {
                 return Ok(Some(Reply::Changed(roll_back_provisionally(queue, rollback, context)?)));
             }
-            Operation::Recall(_) | Operation::FindJobs(_) | Operation::ChangeJob(_) | Operation::QueryJobs(_) => {
+            Operation::Recall(_)
+            | Operation::FindJobs(_)
+            | Operation::ChangeJob(_)
+            | Operation::QueryJobs(_) => {
                 unreachable!("the leader itself has taken this request")
             }
-            Operation::ReportProgress(note) => job_status::note_progress(queue, note).map(|()| Reply::Changed(1))?,
+            Operation::ReportProgress(note) => {
+                job_status::note_progress(queue, note).map(|()| Reply::Changed(1))?
+            }
             Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),

@@ -34,9 +34,13 @@ impl<Value: Copy> OffsetMap<Value> {
         Some(page[place_of(page, offset).ok()?].1)
     }
 
-    pub(crate) fn within(&self, Range { start, end }: Range<Offset>) -> impl Iterator<Item = (Offset, Value)> {
+    pub(crate) fn within(
+        &self,
+        Range { start, end }: Range<Offset>,
+    ) -> impl Iterator<Item = (Offset, Value)> {
         let pages = self.pages.range(page_of(start)..).map(|(_, page)| page);
-        let from_start = pages.flat_map(move |page| page.range(page.partition_point(|(offset, _)| *offset < start)..));
+        let from_start =
+            pages.flat_map(move |page| page.range(page.partition_point(|(offset, _)| *offset < start)..));
         from_start.copied().take_while(move |(offset, _)| *offset < end)
     }
 

@@ -56,7 +56,16 @@ impl Default for QueueState {
     fn default() -> QueueState {
         let TrimPoint { prev_index: index, prev_term: term, .. } = TrimPoint::INITIAL;
         let (backlogs, copies, recalled, jobs) = Default::default();
-        QueueState { index, term, backlogs, copies, recalled, jobs, announced: None, has_missed_entries: false }
+        QueueState {
+            index,
+            term,
+            backlogs,
+            copies,
+            recalled,
+            jobs,
+            announced: None,
+            has_missed_entries: false,
+        }
     }
 }
 
@@ -191,7 +200,11 @@ impl QueueState {
         if let Some(command) = announced.filter(|_| meta.kind == EntryKind::Data) {
             let batch = meta.base_offset..meta.end_offset();
             if let Some(Change::Name(new)) = &command.change {
-                self.add_jobs(new, batch, &mut Applying { at_ms: meta.appended_at_ms, transitions: &mut transitions });
+                self.add_jobs(
+                    new,
+                    batch,
+                    &mut Applying { at_ms: meta.appended_at_ms, transitions: &mut transitions },
+                );
             } else {
                 self.apply_copies(&command, batch, &mut transitions);
             }
@@ -281,7 +294,8 @@ impl QueueState {
             state.copies.insert(offsets_of(&run).filter(|it| run.distance <= END - it.end)?, run.distance);
         }
         state.recalled = recalled.iter().map(offsets_of).collect::<Option<_>>()?;
-        state.jobs = jobs.into_iter().map(|job| (job.offset < END.0).then_some(job)).collect::<Option<_>>()?;
+        state.jobs =
+            jobs.into_iter().map(|job| (job.offset < END.0).then_some(job)).collect::<Option<_>>()?;
         Some(state)
     }
 

@@ -15,7 +15,9 @@ use crate::queueing::{QueuePartition, ResolvedQueue};
 use mq_auth::{Need, Permission};
 use mq_model::access::Operation::{Alter, Delete, Read, Write};
 use mq_model::image::{DELAYED_MESSAGES_TOPIC, DeclaredQueue, Topic};
-use mq_model::queues::{JOBS, JobChange, JobName, JobRef, JobStatus, Operation, PROGRESS_BYTES_MAX, Progress, Reply};
+use mq_model::queues::{
+    JOBS, JobChange, JobName, JobRef, JobStatus, Operation, PROGRESS_BYTES_MAX, Progress, Reply,
+};
 use mq_node::ResolvedPartition;
 use mq_node::forward::calls;
 use std::sync::Arc;
@@ -63,7 +65,8 @@ impl JobCalls<'_> {
         let (place, job) = self.client.count_if_error(self.find(address))?;
         let queues = &place.partition.topic.queues;
         if address.group.is_empty() && queues.len() > 1 {
-            let problem = format!("the topic has {} queues, each with its own outcome; name one", queues.len());
+            let problem =
+                format!("the topic has {} queues, each with its own outcome; name one", queues.len());
             return self.client.count_if_error(Err(invalid("group", problem)));
         }
         Ok((place, job))
@@ -104,7 +107,8 @@ impl JobCalls<'_> {
             let need = if queue.group == DeclaredQueue::GROUP { Need::NoDenial } else { Need::Rule };
             permissions.allows(Permission::group(Read, &queue.group).needing(need))
         };
-        let may_read = permissions.allows(Permission::topic(Read, topic)) && place.queue.iter().all(may_read_group);
+        let may_read =
+            permissions.allows(Permission::topic(Read, topic)) && place.queue.iter().all(may_read_group);
         if !may_read && permissions.allows(Permission::topic(Write, topic)) {
             return Ok(Some(self.owner()));
         }
@@ -140,7 +144,11 @@ impl JobCalls<'_> {
         self.change(address, Some(due_ms)).await.map(drop)
     }
 
-    async fn change(self, address: &JobAddress<'_>, due_ms: Option<i64>) -> Result<(JobPlace, JobRef), Error> {
+    async fn change(
+        self,
+        address: &JobAddress<'_>,
+        due_ms: Option<i64>,
+    ) -> Result<(JobPlace, JobRef), Error> {
         let client = self.client;
         client.require_topic(Write, address.topic)?;
         let (place, job) = client.count_if_error(self.find(address))?;
@@ -153,14 +161,18 @@ impl JobCalls<'_> {
         let position = job.offset.filter(|_| job.name.is_none());
         if position.is_some() {
             let groups = place.partition.topic.queues.keys();
-            groups.clone().try_for_each(|group| client.queues().authorize_operator((Read, address.topic), (Alter, group)))?;
+            groups.clone().try_for_each(|group| {
+                client.queues().authorize_operator((Read, address.topic), (Alter, group))
+            })?;
             if groups.len() == 0 {
                 client.require_topic(Delete, address.topic)?;
             }
         }
         let verb = if due_ms.is_some() { "reschedule" } else { "cancel" };
         let audit = client.begin_audit(|_| {
-            position.map(|offset| format!("{verb} the job of {}/{} at offset {offset}", address.topic, address.partition))
+            position.map(|offset| {
+                format!("{verb} the job of {}/{} at offset {offset}", address.topic, address.partition)
+            })
         });
         let changed = self.call(&place.partition, Operation::ChangeJob(JobChange { job, owner, due_ms }), 0);
         client.count_if_error(audited(audit, changed).await)?;
@@ -195,7 +207,12 @@ impl JobCalls<'_> {
         queues.call(of, Operation::ReportProgress(note)).await.map(drop)
     }
 
-    async fn call(self, partition: &ResolvedPartition, operation: Operation, queue: u64) -> Result<Reply, Error> {
+    async fn call(
+        self,
+        partition: &ResolvedPartition,
+        operation: Operation,
+        queue: u64,
+    ) -> Result<Reply, Error> {
         let client = self.client.with_forwarding();
         let request = calls::Queue { partition: partition.clone(), request: operation.on(queue) };
         Box::pin(client.node().router.call_leader(&client.caller, request)).await
@@ -216,7 +233,8 @@ fn name_of(id: &str) -> Result<JobName, Error> {
 }
 
 fn partition_of(name: JobName, topic: &Topic) -> u32 {
-    let first_count = topic.earlier_partition_counts.first().copied().unwrap_or(topic.partitions.len() as u32);
+    let first_count =
+        topic.earlier_partition_counts.first().copied().unwrap_or(topic.partitions.len() as u32);
     name.low % first_count
 }
 

@@ -143,7 +143,8 @@ impl Queues {
     }
 
     fn size_bytes(&self) -> usize {
-        (self.state.size_bytes() + self.state.jobs_bytes()) as usize + self.state.recalled_runs_count() * size_of::<Range<Offset>>()
+        (self.state.size_bytes() + self.state.jobs_bytes()) as usize
+            + self.state.recalled_runs_count() * size_of::<Range<Offset>>()
     }
 
     /// Applies a committed entry.
@@ -151,7 +152,9 @@ impl Queues {
         let Some(mut transitions) = self.state.advance(meta) else { return };
         let (mut commands, had_recalls) = (&QueueCommands::default(), self.state.recalled_runs_count() > 0);
         match control {
-            Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, meta.appended_at_ms, &mut transitions),
+            Some((Control::SetLogStart { offset }, _)) => {
+                self.state.trim(*offset, meta.appended_at_ms, &mut transitions)
+            }
             Some((Control::Queues(own), _)) => commands = own,
             Some((
                 Control::Objects(_) | Control::Keys(_) | Control::Tick(_) | Control::ForgetProducers { .. },
@@ -217,7 +220,12 @@ impl Queues {
     pub(crate) fn request(&mut self, id: RequestId, request: Request) {
         let needs_no_check = matches!(
             request.operation,
-            Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_) | Operation::Lend(_) | Operation::ReportProgress(_))
+            Some(
+                Operation::Acknowledge(_)
+                    | Operation::SetPrefetch(_)
+                    | Operation::Lend(_)
+                    | Operation::ReportProgress(_)
+            )
         ) || mq_types::planted!("deposed_leader_delivers");
         match needs_no_check {
             true => self.requests.push((id, request)),
@@ -295,7 +303,9 @@ impl Queues {
         }
         let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
         self.needs_run = false;
-        let leader = self.leader.get_or_insert_with(|| Box::new(Leader::new(status.leadership.term, builder.next_index())));
+        let leader = self
+            .leader
+            .get_or_insert_with(|| Box::new(Leader::new(status.leadership.term, builder.next_index())));
         let limits = self.limits.for_turn(&self.state, status.quorum, turn);
         let partition = PartitionTurn {
             quorum: status.quorum,
@@ -323,7 +333,10 @@ impl Queues {
 
     /// The leader of a replica that serves, with the state. Jobs need one before the topic has a queue.
     pub(super) fn leader_of_jobs(&mut self, builder: &EntryBuilder) -> (&mut Leader, &QueueState) {
-        (self.leader.get_or_insert_with(|| Box::new(Leader::new(builder.term(), builder.next_index()))), &self.state)
+        (
+            self.leader.get_or_insert_with(|| Box::new(Leader::new(builder.term(), builder.next_index()))),
+            &self.state,
+        )
     }
 
     /// Checks that the partition may remember more jobs.

@@ -70,10 +70,12 @@ impl QueueLimits {
             self.backlog_bytes_at_pressure = None;
         }
 
-        let shares_max_count = if limits.growth_refusal.is_some() { usize::MAX } else { OUTCOME_SHARES_MAX_COUNT };
+        let shares_max_count =
+            if limits.growth_refusal.is_some() { usize::MAX } else { OUTCOME_SHARES_MAX_COUNT };
         let shares_count = turn.image.topics.queue_partition_count().clamp(1, shares_max_count);
         let share_bytes = options.state_limits.bytes[StateKind::Backlogs] / 2 / shares_count;
-        limits.outcomes_bytes_max = limits.outcomes_bytes_max.min(share_bytes as u64).max(OUTCOMES_BYTES_MIN as u64);
+        limits.outcomes_bytes_max =
+            limits.outcomes_bytes_max.min(share_bytes as u64).max(OUTCOMES_BYTES_MIN as u64);
 
         // Only the leader has locks, so the memory of the followers does not matter.
         if turn.pressures.of(options.broker).is_full(StateKind::Deliveries) {

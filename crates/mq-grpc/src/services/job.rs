@@ -5,7 +5,7 @@ mod waits;
 use super::convert::{from_ms, to_ms, topic_name};
 use super::group::budget::within_budget;
 use super::group::messages::not_negative;
-use super::keyed::{header_key, has_key, sent_record};
+use super::keyed::{has_key, header_key, sent_record};
 use super::producer::timeout;
 use super::queue::acks::resolve;
 use super::response_stream::{Responses, until_stopped};
@@ -51,11 +51,15 @@ async fn enqueue(
 ) -> Answer<v1::EnqueueResponse> {
     let v1::EnqueueRequest { topic, mut jobs, timeout_ms } = request;
     if !(1..=JOBS_MAX_COUNT).contains(&jobs.len()) {
-        return Err(invalid("jobs", format!("there are {}; expected 1 to {JOBS_MAX_COUNT}", jobs.len())).into());
+        return Err(
+            invalid("jobs", format!("there are {}; expected 1 to {JOBS_MAX_COUNT}", jobs.len())).into()
+        );
     }
     if has_key(&header_key) {
         let key = header_key?;
-        jobs.iter_mut().filter(|job| job.idempotency_key.is_empty()).for_each(|job| job.idempotency_key.clone_from(&key));
+        jobs.iter_mut()
+            .filter(|job| job.idempotency_key.is_empty())
+            .for_each(|job| job.idempotency_key.clone_from(&key));
     }
     let timeout = within(timeout(&call.shared.limits, timeout_ms)?, time_left);
     call.hold_after_pause().await;
@@ -64,11 +68,15 @@ async fn enqueue(
         let record = sent_record(job.record.unwrap_or_default(), 0, None)?;
         Ok(SentJob { id: job.id, record, replaces: job.replace, idempotency_key: job.idempotency_key })
     });
-    let outcomes = call.broker.jobs().enqueue(&topic_name(topic)?, sent.collect(), timeout).await.map_err(counted)?;
+    let outcomes =
+        call.broker.jobs().enqueue(&topic_name(topic)?, sent.collect(), timeout).await.map_err(counted)?;
     let jobs = outcomes.into_iter().map(|outcome| match outcome {
-        Ok(EnqueuedJob { partition, offset, existed }) => {
-            v1::EnqueuedJob { error: None, partition: partition.cast_signed(), offset: offset.as_i64(), existed }
-        }
+        Ok(EnqueuedJob { partition, offset, existed }) => v1::EnqueuedJob {
+            error: None,
+            partition: partition.cast_signed(),
+            offset: offset.as_i64(),
+            existed,
+        },
         Err(error) => v1::EnqueuedJob { error: Some(item_error(&error)), ..v1::EnqueuedJob::default() },
     });
     Ok(v1::EnqueueResponse { jobs: jobs.collect() })
@@ -78,14 +86,19 @@ fn within(limit: Duration, time_left: Option<Duration>) -> Duration {
     time_left.map_or(limit, |left| limit.min(left - left / DEADLINE_MARGIN_DIVISOR))
 }
 
-async fn get_job(call: &Call, request: v1::GetJobRequest, time_left: Option<Duration>) -> Answer<v1::GetJobResponse> {
+async fn get_job(
+    call: &Call,
+    request: v1::GetJobRequest,
+    time_left: Option<Duration>,
+) -> Answer<v1::GetJobResponse> {
     let wait = within(wait_time(request.wait_ms)?, time_left);
     let jobs = call.broker.jobs();
     let (place, job) = jobs.locate(&address(&request.job.unwrap_or_default())?).map_err(counted)?;
     let _admitted = call.shared.waiting.take(waits::WATCH_BYTES)?;
 
     let partition = place.partition.partition;
-    let found = until_stopped(call.clone(), async { jobs.status(place, job, wait).await.map_err(counted) }).await?;
+    let found =
+        until_stopped(call.clone(), async { jobs.status(place, job, wait).await.map_err(counted) }).await?;
     let response = v1::GetJobResponse { status: Some(status(partition, found)) };
     within_budget(call, 0, || std::future::ready(Ok(response.clone()))).await
 }
@@ -103,16 +116,26 @@ async fn reschedule_job(call: &Call, request: v1::RescheduleJobRequest) -> Answe
     Ok(v1::RescheduleJobResponse {})
 }
 
-async fn report_progress(call: &Call, request: v1::ReportProgressRequest) -> Answer<v1::ReportProgressResponse> {
+async fn report_progress(
+    call: &Call,
+    request: v1::ReportProgressRequest,
+) -> Answer<v1::ReportProgressResponse> {
     let (origin, token) = LockOrigin::decode(&request.lock_token)?;
     let of = resolve(&call.broker, &request.group, origin).map_err(counted)?;
-    call.broker.jobs().report_progress(&of, Progress { token, text: request.progress }).await.map_err(counted)?;
+    call.broker
+        .jobs()
+        .report_progress(&of, Progress { token, text: request.progress })
+        .await
+        .map_err(counted)?;
     Ok(v1::ReportProgressResponse {})
 }
 
 fn wait_time(wait_ms: i32) -> Result<Duration, Error> {
     if wait_ms > WAIT_MS_MAX {
-        return Err(invalid("wait_ms", format!("it is {wait_ms}; expected {WAIT_MS_MAX} at most: wait again afterwards")));
+        return Err(invalid(
+            "wait_ms",
+            format!("it is {wait_ms}; expected {WAIT_MS_MAX} at most: wait again afterwards"),
+        ));
     }
     Ok(Duration::from_millis(not_negative("wait_ms", wait_ms)?))
 }

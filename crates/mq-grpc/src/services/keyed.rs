@@ -258,10 +258,22 @@ fn add_records(
     Ok(())
 }
 
-pub(super) fn sent_record(record: v1::Record, topic: u32, partition: Option<u32>) -> Result<SentRecord, Error> {
+pub(super) fn sent_record(
+    record: v1::Record,
+    topic: u32,
+    partition: Option<u32>,
+) -> Result<SentRecord, Error> {
     let timestamp_ms = record.timestamp.map(|time| to_ms("records.timestamp", &time)).transpose()?;
-    let headers = record.headers.into_iter().map(|header| RecordHeader { key: header.key, value: header.value });
-    Ok(SentRecord { topic, partition, timestamp_ms, key: record.key, value: record.value, headers: headers.collect() })
+    let headers =
+        record.headers.into_iter().map(|header| RecordHeader { key: header.key, value: header.value });
+    Ok(SentRecord {
+        topic,
+        partition,
+        timestamp_ms,
+        key: record.key,
+        value: record.value,
+        headers: headers.collect(),
+    })
 }
 
 fn places(answer: &KeyedAnswer) -> (Vec<i32>, Vec<i64>) {

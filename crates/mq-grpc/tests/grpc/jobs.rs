@@ -18,7 +18,8 @@ pub(crate) fn named(id: &str) -> v1::JobRef {
 }
 
 fn waits(ids: impl IntoIterator<Item = i64>) -> v1::AwaitJobsRequest {
-    let wait = |id: i64| v1::JobWait { correlation_id: id, job: Some(named(&id.to_string())), wait_ms: 60_000 };
+    let wait =
+        |id: i64| v1::JobWait { correlation_id: id, job: Some(named(&id.to_string())), wait_ms: 60_000 };
     v1::AwaitJobsRequest { waits: ids.into_iter().map(wait).collect() }
 }
 
@@ -54,13 +55,15 @@ async fn the_jobs_of_one_request_count_in_order_and_fail_alone() {
 
     let keyed = v1::NewJob { record: Some(record(Some("k"), "")), ..job("keyed") };
     let replacing = v1::NewJob { replace: true, record: Some(record(None, "last")), ..job("a") };
-    let jobs = running.enqueue("", vec![job("a"), job("old"), job(""), replacing, keyed, job("b"), job("b")]).await;
+    let jobs =
+        running.enqueue("", vec![job("a"), job("old"), job(""), replacing, keyed, job("b"), job("b")]).await;
     let shown = Vec::from_iter(jobs.iter().map(|job| (job.error.is_some(), job.existed)));
     let (new, existed, refused) = ((false, false), (false, true), (true, false));
     assert_eq!(shown, [new, existed, refused, new, refused, new, existed]);
     assert_eq!(item_reason(jobs[4].error.as_ref()), v1::ErrorReason::InvalidRequest);
 
-    let mut values = Vec::from_iter(running.pull("t", 3).await.into_iter().map(|it| it.record.unwrap().value.unwrap()));
+    let mut values =
+        Vec::from_iter(running.pull("t", 3).await.into_iter().map(|it| it.record.unwrap().value.unwrap()));
     values.sort();
     assert_eq!(values, ["b", "last", "old"]);
     assert!(running.enqueue("", vec![job("a")]).await[0].existed);
@@ -117,7 +120,11 @@ async fn the_deletion_of_a_queue_or_a_topic_ends_its_waits() {
         let mut stream = running.await_jobs(waits([0, 1])).await;
         let first = stream.message().await.unwrap().unwrap().answers.remove(0);
         assert_eq!(first.status.unwrap().state(), JobState::Unknown);
-        if deletes_topic { running.delete("t").await } else { running.delete_queue("t").await }
+        if deletes_topic {
+            running.delete("t").await
+        } else {
+            running.delete_queue("t").await
+        }
         assert_eq!(answers(stream).await[&1].state(), JobState::Deleted);
     }
 }
@@ -132,7 +139,10 @@ async fn each_queue_has_its_own_outcome_and_the_id_is_taken_until_all_have_one()
 
     let seen_by = |group: &str| running.job_state("", v1::JobRef { group: group.into(), ..named("a") });
     assert_eq!(seen_by("").await.unwrap_err(), "INVALID_REQUEST");
-    assert_eq!([seen_by("g").await, seen_by("other").await], [Ok(JobState::Succeeded), Ok(JobState::Waiting)]);
+    assert_eq!(
+        [seen_by("g").await, seen_by("other").await],
+        [Ok(JobState::Succeeded), Ok(JobState::Waiting)]
+    );
     assert!(running.enqueue("", vec![job("a")]).await[0].existed);
 }
 

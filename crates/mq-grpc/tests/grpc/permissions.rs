@@ -173,8 +173,12 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         "PauseSchedule" | "RunSchedule" | "DeleteSchedule" => request!(RunScheduleRequest { name: "s" }),
         "Enqueue" => request!(EnqueueRequest { topic: "t", jobs: vec![job("own")] }),
         "GetJob" | "CancelJob" => request!(CancelJobRequest { job: named("j") }),
-        "RescheduleJob" => request!(RescheduleJobRequest { job: named("j"), due_at: prost_types::Timestamp::default() }),
-        "AwaitJobs" => request!(AwaitJobsRequest { waits: vec![v1::JobWait { job: Some(named("j")), ..Default::default() }] }),
+        "RescheduleJob" => {
+            request!(RescheduleJobRequest { job: named("j"), due_at: prost_types::Timestamp::default() })
+        }
+        "AwaitJobs" => request!(AwaitJobsRequest {
+            waits: vec![v1::JobWait { job: Some(named("j")), ..Default::default() }]
+        }),
         "ReportProgress" => request!(ReportProgressRequest { group: "g", lock_token: lock_token.clone() }),
         "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
         "DescribeTransaction" | "AbortTransaction" => {

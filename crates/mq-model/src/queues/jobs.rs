@@ -38,7 +38,8 @@ impl Ending {
     pub fn success(result: Option<&[u8]>) -> Ending {
         let success = Ending::of(JobState::Succeeded);
         if result.is_some_and(|result| result.len() > RESULT_BYTES_MAX) {
-            let error = format!("the job has run, but its result exceeds {RESULT_BYTES_MAX} bytes and was not kept");
+            let error =
+                format!("the job has run, but its result exceeds {RESULT_BYTES_MAX} bytes and was not kept");
             return Ending { error, ..success };
         }
         Ending { result: result.map(Vec::from), ..success }

@@ -28,7 +28,8 @@ impl Request {
     /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
     pub fn is_repeatable(&self) -> bool {
         use Operation::{
-            Acknowledge, ChangeJob, Describe, FindJobs, QueryJobs, ReportProgress, Peek, Recall, Resolve, RollBackProvisionally, Settle, WantFilter,
+            Acknowledge, ChangeJob, Describe, FindJobs, Peek, QueryJobs, Recall, ReportProgress, Resolve,
+            RollBackProvisionally, Settle, WantFilter,
         };
         matches!(
             self.operation,

@@ -14,8 +14,8 @@ use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
 use crate::isolation::{Isolation, Stagger};
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, Ending, JobState, LossCause,
-    Status, Token, Tokens, Verdict,
+    Ack, Acknowledge, Cause, Change, Deferral, Discard, DiscardCause, DiscardRecords, Discards, Ending,
+    JobState, LossCause, Status, Token, Tokens, Verdict,
 };
 use mq_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,8 +37,11 @@ impl Queue {
         let mut lost = Vec::new();
         for ack in &acks.acks {
             let reason = String::from_iter(ack.reason.chars().take(REASON_CHARS_MAX));
-            let results = BTreeMap::from_iter(ack.results.iter().map(|result| (result.token, result.value.as_slice())));
-            let is_lost = |token: &Token| !self.acknowledge_one(*token, ack, (&reason, results.get(token).copied()), context);
+            let results =
+                BTreeMap::from_iter(ack.results.iter().map(|result| (result.token, result.value.as_slice())));
+            let is_lost = |token: &Token| {
+                !self.acknowledge_one(*token, ack, (&reason, results.get(token).copied()), context)
+            };
             lost.extend(ack.tokens.iter().copied().filter(is_lost));
         }
         Tokens { tokens: lost }
@@ -87,7 +90,9 @@ impl Queue {
             {
                 return false;
             }
-            (Verdict::Accept, _) => self.accept(offset, lock, taken.and_then(|taken| taken.known), result, context),
+            (Verdict::Accept, _) => {
+                self.accept(offset, lock, taken.and_then(|taken| taken.known), result, context)
+            }
             (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
             // The delivery has ended without failing, or this rejection is repeated after a redrive.
             (Verdict::Reject, None)
@@ -345,7 +350,10 @@ impl Queue {
 
     /// Cancels a job that is not settled.
     pub(super) fn cancel_job(&mut self, offset: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
-        context.backlog(self.id).status(offset).map_or(Ok(()), |status| check_cancellable(status, context))?;
+        context
+            .backlog(self.id)
+            .status(offset)
+            .map_or(Ok(()), |status| check_cancellable(status, context))?;
         self.note_cancelled(offset);
         self.finish(offset, || Ending::of(JobState::Cancelled), context);
         Ok(())
@@ -462,7 +470,8 @@ impl Queue {
 
 fn check_cancellable(status: &Status, context: &TurnContext<'_>) -> Result<(), Error> {
     if context.is_full && status.is_ready() {
-        let problem = "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
+        let problem =
+            "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
         return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
     }
     Ok(())

@@ -20,7 +20,8 @@ impl Leader {
         match request.operation {
             Some(Operation::ChangeJob(ref change)) => self.postpones_change(change, context),
             Some(Operation::Acknowledge(ref acks)) => {
-                context.results_bytes >= ENTRY_RESULTS_BYTES_MAX && acks.acks.iter().any(|ack| !ack.results.is_empty())
+                context.results_bytes >= ENTRY_RESULTS_BYTES_MAX
+                    && acks.acks.iter().any(|ack| !ack.results.is_empty())
             }
             // The recall on its way may be an earlier attempt of this one, which has come in time.
             Some(Operation::Recall(Recall { offset, .. })) => {

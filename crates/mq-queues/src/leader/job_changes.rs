@@ -6,11 +6,11 @@ use super::Leader;
 use super::context::TurnContext;
 use super::job_status::{candidates, is_forbidden};
 use super::taken::TakenRecord;
+use crate::QueueState;
 use crate::state::jobs::NO_QUEUE;
 use mq_model::api::Error;
 use mq_model::queues::{Change, JobChange, JobRef, NewJobs, QueueCommands};
 use mq_types::{Index, Offset};
-use crate::QueueState;
 
 /// When a client should try again to reschedule a job while the backlogs are full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
@@ -19,10 +19,13 @@ const FULL_RETRY_MS: u32 = 5_000;
 fn targets(change: &JobChange, context: &TurnContext<'_>) -> Vec<Offset> {
     let state = context.state;
     let mut offsets = match change.job {
-        JobRef { name: Some(name), offset: None } if change.due_ms.is_none() => state.jobs.named(name).collect(),
+        JobRef { name: Some(name), offset: None } if change.due_ms.is_none() => {
+            state.jobs.named(name).collect()
+        }
         _ => candidates(&change.job, state),
     };
-    let is_stored = |offset: Offset| (context.offsets.start..context.high_watermark).contains(&state.location(offset));
+    let is_stored =
+        |offset: Offset| (context.offsets.start..context.high_watermark).contains(&state.location(offset));
     offsets.retain(|offset| {
         *offset < context.high_watermark
             && is_stored(*offset)
@@ -47,7 +50,13 @@ impl Leader {
     }
 
     /// The commands that announce jobs which were checked. `batch`: the entry of their batch, and its first offset.
-    pub fn announce_jobs(&mut self, new: NewJobs, batch: (Index, Offset), state: &QueueState, now_ms: u64) -> QueueCommands {
+    pub fn announce_jobs(
+        &mut self,
+        new: NewJobs,
+        batch: (Index, Offset),
+        state: &QueueState,
+        now_ms: u64,
+    ) -> QueueCommands {
         self.last_entry = batch.0;
         self.names.announce_jobs(new, batch, &mut self.queues, state, now_ms)
     }
@@ -57,7 +66,8 @@ impl Leader {
         let is_changing = |offset: &Offset| {
             self.recalling.contains_key(offset)
                 || self.queues.values().any(|queue| {
-                    queue.replaced.contains_key(offset) || queue.taken.get(*offset).and_then(TakenRecord::outcome).is_some()
+                    queue.replaced.contains_key(offset)
+                        || queue.taken.get(*offset).and_then(TakenRecord::outcome).is_some()
                 })
         };
         let is_replacing = self.queues.is_empty() && context.applied < self.names.last_replacement;
@@ -65,7 +75,11 @@ impl Leader {
     }
 
     /// Returns how many jobs the change has found.
-    pub(super) fn change_job(&mut self, change: &JobChange, context: &mut TurnContext<'_>) -> Result<u64, Error> {
+    pub(super) fn change_job(
+        &mut self,
+        change: &JobChange,
+        context: &mut TurnContext<'_>,
+    ) -> Result<u64, Error> {
         let (offsets, state) = (targets(change, context), context.state);
         if offsets.iter().any(|offset| state.jobs.get(*offset).is_none()) {
             context.limits.check_room_for_jobs(state)?;
@@ -100,10 +114,12 @@ impl Leader {
         context: &mut TurnContext<'_>,
     ) -> Result<(), Error> {
         let (state, now_ms) = (context.state, context.now_ms());
-        let is_running = |offset: &Offset| self.queues.values().any(|it| it.may_be_running(*offset, state, now_ms));
+        let is_running =
+            |offset: &Offset| self.queues.values().any(|it| it.may_be_running(*offset, state, now_ms));
         if offsets.is_empty() || offsets.iter().any(is_running) {
             // An earlier attempt of this request may have let the job start.
-            let is_repeat = candidates(job, state).iter().any(|offset| state.jobs.due_ms(*offset) == Some(due_ms));
+            let is_repeat =
+                candidates(job, state).iter().any(|offset| state.jobs.due_ms(*offset) == Some(due_ms));
             let why = if offsets.is_empty() { "it has ended or is unknown" } else { "it is running" };
             return if is_repeat { Ok(()) } else { Err(Error::JobNotPending { why }) };
         }

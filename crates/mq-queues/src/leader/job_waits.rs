@@ -95,7 +95,14 @@ impl JobWaits {
     }
 
     /// Takes a query about a queue that is open, or about [`NO_QUEUE`].
-    pub(super) fn query(&mut self, id: RequestId, queue: u64, query: JobQuery, queues: &OpenQueues, context: &mut TurnContext<'_>) {
+    pub(super) fn query(
+        &mut self,
+        id: RequestId,
+        queue: u64,
+        query: JobQuery,
+        queues: &OpenQueues,
+        context: &mut TurnContext<'_>,
+    ) {
         let deadline_ms = context.now_ms() + u64::from(query.wait_ms.min(PULL_WAIT_MS_MAX));
         self.answer_or_wait(id, Wait { queue, query, deadline_ms }, queues, context);
     }
@@ -112,14 +119,22 @@ impl JobWaits {
         }
     }
 
-    fn answer_or_wait(&mut self, id: RequestId, mut wait: Wait, queues: &OpenQueues, context: &mut TurnContext<'_>) {
+    fn answer_or_wait(
+        &mut self,
+        id: RequestId,
+        mut wait: Wait,
+        queues: &OpenQueues,
+        context: &mut TurnContext<'_>,
+    ) {
         let JobQuery { ref jobs, wait_ms, owner } = wait.query;
-        let mut room_bytes = if wait_ms > 0 { WAIT_TEXT_BYTES_MAX + jobs.len() * JOB_TEXT_BYTES } else { TEXT_BYTES_MAX };
+        let mut room_bytes =
+            if wait_ms > 0 { WAIT_TEXT_BYTES_MAX + jobs.len() * JOB_TEXT_BYTES } else { TEXT_BYTES_MAX };
         let (mut statuses, mut offsets) = (Vec::new(), Vec::new());
         for (job, index) in jobs.iter().zip(0..) {
             let status = JobStatus { index, ..job_status(queues, wait.queue, job, owner, context) };
             offsets.extend(status.offset.filter(|_| status.state().is_unfinished()).map(Offset));
-            let size_bytes = status.result.as_ref().map_or(0, Vec::len) + status.error.len() + status.progress.len();
+            let size_bytes =
+                status.result.as_ref().map_or(0, Vec::len) + status.error.len() + status.progress.len();
             if size_bytes <= room_bytes {
                 room_bytes -= size_bytes;
                 statuses.push(status);

@@ -37,7 +37,8 @@ impl NamesInFlight {
     /// The job that stands for a new one.
     fn find_job(&self, new: &NewJob, state: &QueueState) -> FoundJob {
         let in_flight = || self.named(new.name).filter(|_| !planted!("names_in_flight_ignored"));
-        let applied = state.jobs.named(new.name).filter_map(|offset| Some((offset, state.jobs.get(offset)?.call)));
+        let applied =
+            state.jobs.named(new.name).filter_map(|offset| Some((offset, state.jobs.get(offset)?.call)));
         let repeated = applied.chain(in_flight()).find(|(_, call)| *call == new.call && new.call != 0);
         if let Some((offset, _)) = repeated.filter(|_| !planted!("repeated_enqueue_runs_again")) {
             return FoundJob { offset: Some(offset.0), is_repeat: true };
@@ -73,7 +74,9 @@ impl NamesInFlight {
         for (offset, job) in (base_offset.0..).map(Offset).zip(&new.jobs) {
             if job.replaces {
                 let applied = state.jobs.named(job.name).filter(|earlier| state.is_pending(*earlier));
-                for earlier in applied.chain(self.named(job.name).map(|(earlier, _)| earlier)).collect::<Vec<_>>() {
+                for earlier in
+                    applied.chain(self.named(job.name).map(|(earlier, _)| earlier)).collect::<Vec<_>>()
+                {
                     self.last_replacement = batch;
                     for queue in queues.values_mut() {
                         if queue.may_be_running(earlier, state, now_ms) && !planted!("running_job_replaced") {

@@ -30,20 +30,23 @@ pub(super) fn surplus_until_ms(state: &QueueState, limits: &Limits) -> Option<i6
 }
 
 impl Forgetting {
-pub(super) fn forget_old(&mut self, queue: u64, ttl_ms: i64, context: &mut TurnContext<'_>) {
-    let jobs = &context.state.jobs;
-    let times_ms = || jobs.ended_in(queue).map(|(at_ms, _)| at_ms);
-    let due_ms = times_ms().next().map(|oldest_ms| oldest_ms.saturating_add(ttl_ms + ttl_ms / i64::from(STEP_DIVISOR)));
-    let is_idle = context.applied >= self.entry;
-    self.due_ms = due_ms.filter(|_| is_idle);
-    let Some(due_ms) = self.due_ms else { return };
+    pub(super) fn forget_old(&mut self, queue: u64, ttl_ms: i64, context: &mut TurnContext<'_>) {
+        let jobs = &context.state.jobs;
+        let times_ms = || jobs.ended_in(queue).map(|(at_ms, _)| at_ms);
+        let due_ms = times_ms()
+            .next()
+            .map(|oldest_ms| oldest_ms.saturating_add(ttl_ms + ttl_ms / i64::from(STEP_DIVISOR)));
+        let is_idle = context.applied >= self.entry;
+        self.due_ms = due_ms.filter(|_| is_idle);
+        let Some(due_ms) = self.due_ms else { return };
 
-    let expired_ms = context.believed_wall_ms.filter(|now_ms| *now_ms >= due_ms).map(|now_ms| now_ms - ttl_ms);
-    let expired = times_ms().take(FORGOTTEN_MAX_COUNT).take_while(|at_ms| Some(*at_ms) <= expired_ms);
-    let surplus = times_ms().take_while(|at_ms| Some(*at_ms) <= context.surplus_until_ms);
-    if let Some(until_ms) = expired.chain(surplus).max() {
-        context.commands.add_for_queue(queue, Change::ForgetOutcomes(until_ms));
-        *self = Forgetting { entry: context.entry, due_ms: None };
+        let expired_ms =
+            context.believed_wall_ms.filter(|now_ms| *now_ms >= due_ms).map(|now_ms| now_ms - ttl_ms);
+        let expired = times_ms().take(FORGOTTEN_MAX_COUNT).take_while(|at_ms| Some(*at_ms) <= expired_ms);
+        let surplus = times_ms().take_while(|at_ms| Some(*at_ms) <= context.surplus_until_ms);
+        if let Some(until_ms) = expired.chain(surplus).max() {
+            context.commands.add_for_queue(queue, Change::ForgetOutcomes(until_ms));
+            *self = Forgetting { entry: context.entry, due_ms: None };
+        }
     }
-}
 }

@@ -18,14 +18,16 @@ use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
-use crate::{QueueOfTopic, QueueState};
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
+use crate::{QueueOfTopic, QueueState};
 use mq_model::api::Error;
 use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
-use mq_model::queues::{Cause, Change, Death, Deferral, Ending, LEASE_MS, LossCause, Progress, Status, Totals};
+use mq_model::queues::{
+    Cause, Change, Death, Deferral, Ending, LEASE_MS, LossCause, Progress, Status, Totals,
+};
 use mq_types::{Index, Offset};
 use rangemap::RangeSet;
 use std::collections::{BTreeMap, VecDeque};
@@ -320,7 +322,9 @@ impl Queue {
         if transitions.iter().any(comes_back) {
             self.credit.note_old_records();
         }
-        while let Some((entry, offset, keeps_facts)) = self.changing.pop_front_if(|(entry, ..)| *entry <= index) {
+        while let Some((entry, offset, keeps_facts)) =
+            self.changing.pop_front_if(|(entry, ..)| *entry <= index)
+        {
             let hold = self.taken.get(offset).map(|taken| taken.hold);
             if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {
                 self.put_back(offset, backlog, keeps_facts);
@@ -436,7 +440,12 @@ impl Queue {
     }
 
     /// Settles a record. `ending` is logged only for a job whose outcome is kept.
-    pub(super) fn finish(&mut self, offset: Offset, ending: impl FnOnce() -> Ending, context: &mut TurnContext<'_>) {
+    pub(super) fn finish(
+        &mut self,
+        offset: Offset,
+        ending: impl FnOnce() -> Ending,
+        context: &mut TurnContext<'_>,
+    ) {
         let is_kept = context.may_keep_outcome(offset);
         self.change(offset, if is_kept { Change::Finish(ending()) } else { Change::Settle(()) }, context);
     }

@@ -6,7 +6,7 @@ use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
 use super::queue::{Queue, ScanPause};
 use crate::ttl::longer_ttl_ms;
 use crate::{RecordInfo, Scan, Scanned};
-use mq_model::queues::{Ending, JobState, Acknowledge, Change, Status, Verdict};
+use mq_model::queues::{Acknowledge, Change, Ending, JobState, Status, Verdict};
 use mq_types::{Offset, planted};
 use std::ops::Range;
 use std::sync::Arc;

@@ -44,7 +44,9 @@ impl QueueState {
                 }
                 (Change::Track(()), _) => runs_below(end).for_each(|run| self.track(run)),
                 (Change::Reschedule(due_ms), _) => {
-                    runs_below(end).flat_map(Offset::each).for_each(|offset| self.jobs.set_due_ms(offset, *due_ms));
+                    runs_below(end)
+                        .flat_map(Offset::each)
+                        .for_each(|offset| self.jobs.set_due_ms(offset, *due_ms));
                 }
                 (Change::ForgetOutcomes(until_ms), Some(_)) => self.forget_outcomes(command.queue, *until_ms),
                 (Change::Open(from), None) | (Change::Restart(from), Some(_)) => {
@@ -74,8 +76,10 @@ impl QueueState {
                 (_, Some(_)) => {
                     let end = if mq_types::planted!("purge_takes_later_records") { END } else { end };
                     let ending = if self.jobs.is_empty() { None } else { ending_of(change) };
-                    let change = if matches!(change, Change::Finish(_)) { &Change::Settle(()) } else { change };
-                    runs_below(end).for_each(|run| self.change((command.queue, run), change, ending.as_ref(), entry));
+                    let change =
+                        if matches!(change, Change::Finish(_)) { &Change::Settle(()) } else { change };
+                    runs_below(end)
+                        .for_each(|run| self.change((command.queue, run), change, ending.as_ref(), entry));
                 }
                 (_, None) => {}
             }
@@ -107,7 +111,12 @@ impl QueueState {
         if self.is_open(queue) && !self.jobs.is_empty() {
             // The leader begins again with the new backlog, and needs no transitions.
             let entry = &mut Applying { at_ms, transitions: &mut Transitions::new() };
-            self.change((queue, Offset(0)..from), &Change::Settle(()), Some(&Ending::of(JobState::Purged)), entry);
+            self.change(
+                (queue, Offset(0)..from),
+                &Change::Settle(()),
+                Some(&Ending::of(JobState::Purged)),
+                entry,
+            );
         }
 
         let mut backlog = QueueBacklog::starting_at(from);

@@ -73,7 +73,8 @@ impl QueueState {
             for offset in Vec::from_iter(self.jobs.within(offsets.clone())) {
                 names.extend(self.jobs.get(offset).and_then(Job::name));
                 if to.is_none() {
-                    let death = from.death.as_deref().filter(|_| !planted!("settled_dead_job_changes_outcome"));
+                    let death =
+                        from.death.as_deref().filter(|_| !planted!("settled_dead_job_changes_outcome"));
                     let ending = death.map(Ending::of_death).or_else(|| ending.cloned());
                     let outcome = ending.map(|ending| JobOutcome { at_ms: entry.at_ms, ending });
                     self.jobs.set_outcome(offset, queue, outcome);
@@ -137,7 +138,8 @@ impl QueueState {
     ) -> Option<Offset> {
         let first = *self.jobs.stands_for(offset).start();
         let is_waiting = |queue: &u64| {
-            self.is_unfinished(*queue, offset) && !running.contains(&RunningJob { queue: *queue, offset: offset.0 })
+            self.is_unfinished(*queue, offset)
+                && !running.contains(&RunningJob { queue: *queue, offset: offset.0 })
         };
         let queues = Vec::from_iter(self.queue_ids().filter(is_waiting));
         if queues.len() == self.backlogs.len() && self.recalls_jobs() {
@@ -164,12 +166,19 @@ impl QueueState {
     }
 
     /// Ends a job of a partition that has no queue. Without an ending, the job is forgotten.
-    pub(super) fn end_without_queue(&mut self, offset: Offset, ending: Option<Ending>, entry: &mut Applying<'_>) {
+    pub(super) fn end_without_queue(
+        &mut self,
+        offset: Offset,
+        ending: Option<Ending>,
+        entry: &mut Applying<'_>,
+    ) {
         if self.jobs.get(offset).is_none() {
             return;
         }
         match ending {
-            Some(ending) => drop(self.jobs.set_outcome(offset, NO_QUEUE, Some(JobOutcome { at_ms: entry.at_ms, ending }))),
+            Some(ending) => {
+                drop(self.jobs.set_outcome(offset, NO_QUEUE, Some(JobOutcome { at_ms: entry.at_ms, ending })))
+            }
             None => self.jobs.remove(offset),
         }
         let transition = Transition { offsets: offset.alone(), from: Status::default(), to: None };

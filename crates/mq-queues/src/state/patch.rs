@@ -47,8 +47,10 @@ impl QueueState {
         let backlogs =
             self.backlogs.iter().map(|(queue, it)| (*queue, it.without(other.backlogs.get(queue))));
         let recalled = self.recalled.iter().filter(|run| other.recalled.get(&run.start) != Some(*run));
-        let jobs =
-            self.jobs.stored(ALL).filter(|job| other.jobs.stored(Offset(job.offset).alone()).next().as_ref() != Some(job));
+        let jobs = self
+            .jobs
+            .stored(ALL)
+            .filter(|job| other.jobs.stored(Offset(job.offset).alone()).next().as_ref() != Some(job));
         QueueState {
             jobs: jobs.collect(),
             backlogs: backlogs.collect(),

@@ -58,7 +58,13 @@ struct Chosen {
 impl Chosen {
     fn answer(self, outcome: &Enqueued) -> impl Iterator<Item = (usize, Enqueued)> {
         let of_other = move |(index, replaces): (usize, bool)| {
-            (index, outcome.clone().map(|job| EnqueuedJob { existed: job.existed || (!replaces && index > self.index), ..job }))
+            (
+                index,
+                outcome.clone().map(|job| EnqueuedJob {
+                    existed: job.existed || (!replaces && index > self.index),
+                    ..job
+                }),
+            )
         };
         self.others.into_iter().map(of_other).chain([(self.index, outcome.clone())])
     }
@@ -123,7 +129,12 @@ fn choose(earlier: &mut Chosen, mut later: Chosen) {
 }
 
 /// Refuses what the partition would refuse for good, and gives the record its header.
-fn prepare(job: SentJob, topic: &Topic, config: &TopicConfig, owner: u64) -> Result<(NewJob, SentRecord), Error> {
+fn prepare(
+    job: SentJob,
+    topic: &Topic,
+    config: &TopicConfig,
+    owner: u64,
+) -> Result<(NewJob, SentRecord), Error> {
     let SentJob { id, mut record, replaces, idempotency_key } = job;
     let name = name_of(&id)?;
     if record.key.is_some() && topic.partitions.len() > 1 {
@@ -133,9 +144,12 @@ fn prepare(job: SentJob, topic: &Topic, config: &TopicConfig, owner: u64) -> Res
     }
     let call = match idempotency_key.len() {
         0 => 0,
-        1..=KeyedProduce::KEY_BYTES_MAX => XxHash3_64::oneshot_with_seed(owner, idempotency_key.as_bytes()).max(1),
+        1..=KeyedProduce::KEY_BYTES_MAX => {
+            XxHash3_64::oneshot_with_seed(owner, idempotency_key.as_bytes()).max(1)
+        }
         size_bytes => {
-            let problem = format!("it has {size_bytes} bytes; expected {} at most", KeyedProduce::KEY_BYTES_MAX);
+            let problem =
+                format!("it has {size_bytes} bytes; expected {} at most", KeyedProduce::KEY_BYTES_MAX);
             return Err(invalid("idempotency_key", problem));
         }
     };
@@ -178,9 +192,7 @@ impl Enqueuing<'_> {
                         Err(error) => (self.jobs.len(), error),
                     }
                 }
-                Err(error) if error.reason().is_transient() => {
-                    (self.jobs.len(), error)
-                }
+                Err(error) if error.reason().is_transient() => (self.jobs.len(), error),
                 // Any job of the batch may be to blame.
                 Err(_) if count > 1 => {
                     count_max = count / 2;
@@ -195,7 +207,11 @@ impl Enqueuing<'_> {
     }
 
     fn first_jobs(&self, count: usize) -> NewJobs {
-        NewJobs { jobs: self.jobs.iter().take(count).map(|job| job.new).collect(), owner: self.owner, running: Vec::new() }
+        NewJobs {
+            jobs: self.jobs.iter().take(count).map(|job| job.new).collect(),
+            owner: self.owner,
+            running: Vec::new(),
+        }
     }
 
     /// Appends as many of the first jobs as a batch takes. Returns their number.
@@ -210,7 +226,11 @@ impl Enqueuing<'_> {
 
         let ResolvedPartition { topic, partition, .. } = &self.partition;
         let produce = Produce {
-            to: TopicPartition { topic: topic.name.clone(), partition: (*partition).into(), topic_id: Some(topic.id) },
+            to: TopicPartition {
+                topic: topic.name.clone(),
+                partition: (*partition).into(),
+                topic_id: Some(topic.id),
+            },
             batch: records.finish(self.config.compression.unwrap_or_default()),
             acks: Acks::Majority,
             expected_next_offset: None,
@@ -220,7 +240,8 @@ impl Enqueuing<'_> {
         let extras = Extras { confirmed: None, call_keys: Some(keys.into()) };
         let client = self.calls.client.with_forwarding().with_caller(|caller| caller.joins_batches = false);
         let stored = async {
-            let queued = queue_batch(client.node(), &client.caller, produce, WhenFull::Refuse, extras).await?;
+            let queued =
+                queue_batch(client.node(), &client.caller, produce, WhenFull::Refuse, extras).await?;
             queued.uncounted_outcome().await?.base_offset.ok_or(Error::WRONG_REPLY)
         };
         (count, stored.await)
@@ -241,7 +262,11 @@ impl Enqueuing<'_> {
         let partition = self.partition.partition;
         for (job, found) in std::mem::take(&mut self.jobs).into_iter().zip(found.jobs) {
             match found.offset.map(Offset) {
-                Some(offset) => outcomes.extend(job.answer(&Ok(EnqueuedJob { partition, offset, existed: !found.is_repeat }))),
+                Some(offset) => outcomes.extend(job.answer(&Ok(EnqueuedJob {
+                    partition,
+                    offset,
+                    existed: !found.is_repeat,
+                }))),
                 None => self.jobs.push_back(job),
             }
         }

@@ -24,7 +24,13 @@ pub struct JobWatch {
 impl JobCalls<'_> {
     /// Begins to wait for these numbered jobs. Each ending costs time for all of them, so they should be few hundred at most.
     pub fn watch(self, place: JobPlace, jobs: Vec<(i64, JobRef)>, wait: Duration) -> JobWatch {
-        JobWatch { client: self.client.clone(), place, open: jobs, deadline: Instant::now() + wait, has_large_results: false }
+        JobWatch {
+            client: self.client.clone(),
+            place,
+            open: jobs,
+            deadline: Instant::now() + wait,
+            has_large_results: false,
+        }
     }
 }
 
@@ -52,7 +58,8 @@ impl JobWatch {
         match self.query(wait_ms).await {
             Ok(statuses) => self.take_ended(statuses),
             Err(error) if error.reason().is_gone() => {
-                let deleted = |job: JobRef| JobStatus { offset: job.offset, ..JobStatus::of(JobState::Deleted) };
+                let deleted =
+                    |job: JobRef| JobStatus { offset: job.offset, ..JobStatus::of(JobState::Deleted) };
                 self.open.drain(..).map(|(number, job)| (number, Ok(deleted(job)))).collect()
             }
             Err(error) if error.reason().is_transient() && Instant::now() < self.deadline => {
@@ -94,10 +101,12 @@ impl JobWatch {
                 Some(status) if status.state().is_unfinished() && !is_over => {
                     self.open.push((number, JobRef { offset: status.offset, ..job }));
                 }
-                Some(status) if status.is_forbidden => match self.client.jobs().authorize_reading(&self.place) {
-                    Ok(()) => self.open.push((number, job)),
-                    Err(error) => answers.push((number, Err(error))),
-                },
+                Some(status) if status.is_forbidden => {
+                    match self.client.jobs().authorize_reading(&self.place) {
+                        Ok(()) => self.open.push((number, job)),
+                        Err(error) => answers.push((number, Err(error))),
+                    }
+                }
                 Some(status) => answers.push((number, Ok(status))),
             }
         }

@@ -269,7 +269,8 @@ impl Together {
             expected_next_offset: None,
             timeout: self.deadline.saturating_duration_since(Instant::now()),
         };
-        let call_keys = Some(Arc::new(CallKeys { keys, partition_count: request.partition_count, jobs: Vec::new() }));
+        let call_keys =
+            Some(Arc::new(CallKeys { keys, partition_count: request.partition_count, jobs: Vec::new() }));
         let queued =
             queue_batch(node, caller, produce, WhenFull::Refuse, Extras { confirmed: None, call_keys });
         queued.await?.uncounted_outcome().await?.base_offset.map(Reply::Stored).ok_or(Error::WRONG_REPLY)

@@ -1,11 +1,13 @@
 //! Jobs with names on one broker: duplicates, replacements, outcomes and waits.
 
 use super::*;
-use JobState::{Cancelled, Dead, Delayed, Deleted, Expired, Filtered, Purged, Running, Succeeded, Unknown, Waiting};
+use JobState::{
+    Cancelled, Dead, Delayed, Deleted, Expired, Filtered, Purged, Running, Succeeded, Unknown, Waiting,
+};
 use mq_model::pressure::{Pressure, StateKind};
 use mq_model::queues::{
-    FoundJobs, JobChange, JobName, JobQuery, JobRef, JobResult, JobState, JobStatus, JobStatuses, NewJob, NewJobs,
-    Progress, RESULT_BYTES_MAX,
+    FoundJobs, JobChange, JobName, JobQuery, JobRef, JobResult, JobState, JobStatus, JobStatuses, NewJob,
+    NewJobs, Progress, RESULT_BYTES_MAX,
 };
 use mq_types::batch::CallKeys;
 use prost::Message;
@@ -51,7 +53,9 @@ impl Queue {
         let due_ms = self.broker.now.wall_ms + delay_ms;
         let text = due_ms.to_string();
         let record = NewRecord { headers: &[(DELIVER_AT_HEADER, Some(text.as_bytes()))], ..PLAIN };
-        self.broker.call(request(&[NewJob { due_ms: Some(due_ms), ..job(number) }], record)).expect("it is new");
+        self.broker
+            .call(request(&[NewJob { due_ms: Some(due_ms), ..job(number) }], record))
+            .expect("it is new");
     }
 
     fn await_job(&mut self, job: JobRef, wait_ms: u32) -> RequestId {
@@ -122,7 +126,8 @@ fn a_replacement_of_a_running_job_starts_when_that_has_ended() {
 
         (0..2).for_each(|_| assert!(queue.enqueue(replacing(0))));
         assert_eq!(queue.pull_all(), [0; 0]);
-        let seen = [0, 2].map(|offset| queue.status(at(0, offset))).map(|status| (status.state(), status.offset));
+        let seen =
+            [0, 2].map(|offset| queue.status(at(0, offset))).map(|status| (status.state(), status.offset));
         assert_eq!(seen, [(Running, Some(1)), (Waiting, Some(3))]);
         queue.ack(verdict, &running);
         assert_eq!(queue.pull_all(), [3]);
@@ -268,7 +273,10 @@ fn a_result_that_is_too_large_is_an_error_and_its_job_stays_done() {
         assert!(queue.enqueue(job(0)));
         queue.run_all(&vec![1; size_bytes]);
         let status = queue.status(named(0));
-        assert_eq!((status.state(), status.result.is_some(), status.error.is_empty()), (Succeeded, is_kept, is_kept));
+        assert_eq!(
+            (status.state(), status.result.is_some(), status.error.is_empty()),
+            (Succeeded, is_kept, is_kept)
+        );
         assert_eq!(queue.counts(), [0; 4]);
     }
 }

@@ -84,18 +84,26 @@ impl Waits {
 
     fn begin(&mut self, waits: &[v1::JobWait]) -> Result<(), Error> {
         if waits.len() > JOBS_MAX_COUNT {
-            return Err(invalid("waits", format!("there are {}; expected {JOBS_MAX_COUNT} at most", waits.len())));
+            return Err(invalid(
+                "waits",
+                format!("there are {}; expected {JOBS_MAX_COUNT} at most", waits.len()),
+            ));
         }
         self.open_count += waits.len();
 
         let call = self.call.clone();
         let (no_job, mut together) = (v1::JobRef::default(), BTreeMap::new());
         for wait in waits {
-            let located = address(wait.job.as_ref().unwrap_or(&no_job)).and_then(|it| call.broker.jobs().locate(&it));
+            let located =
+                address(wait.job.as_ref().unwrap_or(&no_job)).and_then(|it| call.broker.jobs().locate(&it));
             match located.and_then(|located| Ok((located, wait_time(wait.wait_ms)?))) {
                 Ok(((place, job), time)) => {
                     let key = (place.partition.quorum, place.queue.as_ref().map(|queue| queue.id), time);
-                    together.entry(key).or_insert_with(|| (place, Vec::new())).1.push((wait.correlation_id, job));
+                    together
+                        .entry(key)
+                        .or_insert_with(|| (place, Vec::new()))
+                        .1
+                        .push((wait.correlation_id, job));
                 }
                 Err(error) => self.answer(0, vec![(wait.correlation_id, Err(error))]),
             }
@@ -108,7 +116,9 @@ impl Waits {
                         let watch = call.broker.jobs().watch(place.clone(), jobs.to_vec(), time);
                         self.query(Watching { watch, _permit: permit });
                     }
-                    Err(error) => self.answer(0, jobs.iter().map(|(number, _)| (*number, Err(error.clone()))).collect()),
+                    Err(error) => {
+                        self.answer(0, jobs.iter().map(|(number, _)| (*number, Err(error.clone()))).collect())
+                    }
                 }
             }
         }
@@ -144,7 +154,8 @@ impl Waits {
         self.open_count -= answers.len();
         for (correlation_id, answer) in answers {
             let error = answer.as_ref().err().map(item_error);
-            let answer = v1::JobAnswer { correlation_id, status: answer.ok().map(|it| status(partition, it)), error };
+            let answer =
+                v1::JobAnswer { correlation_id, status: answer.ok().map(|it| status(partition, it)), error };
             self.unsent_bytes += answer.encoded_len();
             self.unsent.push(answer);
         }

@@ -50,7 +50,8 @@ impl Acks {
                 let last = acks.last_mut().expect("there is an ack with this action");
                 last.tokens.push(token);
                 // One byte more tells the leader that the result is too large.
-                let value = result.as_ref().map(|value| value[..value.len().min(RESULT_BYTES_MAX + 1)].to_vec());
+                let value =
+                    result.as_ref().map(|value| value[..value.len().min(RESULT_BYTES_MAX + 1)].to_vec());
                 last.results.extend(value.map(|value| JobResult { token, value }));
             }
         }
@@ -60,7 +61,9 @@ impl Acks {
     /// The memory that the acks take until their result is sent, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
         let held_bytes = |ack: &Ack| {
-            ACK_HELD_BYTES + (ack.tokens.len() + ack.results.len()) * TOKEN_HELD_BYTES + ack.results_bytes() * RESULT_COPIES_COUNT
+            ACK_HELD_BYTES
+                + (ack.tokens.len() + ack.results.len()) * TOKEN_HELD_BYTES
+                + ack.results_bytes() * RESULT_COPIES_COUNT
         };
         self.0.values().flatten().map(held_bytes).sum()
     }

@@ -59,7 +59,8 @@ impl Codec<call::Produce> for Append {
         let keys = Vec::from_iter(CallKey::decode_all(&message.call_keys)?);
         let (partition_count, jobs) = (message.partition_count, message.jobs.clone());
         Some(Append {
-            call_keys: (!keys.is_empty() || !jobs.is_empty()).then(|| Arc::new(CallKeys { keys, partition_count, jobs })),
+            call_keys: (!keys.is_empty() || !jobs.is_empty())
+                .then(|| Arc::new(CallKeys { keys, partition_count, jobs })),
             partition: attached.partition?,
             batch,
             acks: decode_acks(message.acks())?,
