@@ -153,7 +153,7 @@ impl Queues {
         let (mut commands, had_recalls) = (&QueueCommands::default(), self.state.recalled_runs_count() > 0);
         match control {
             Some((Control::SetLogStart { offset }, _)) => {
-                self.state.trim(*offset, meta.appended_at_ms, &mut transitions)
+                self.state.trim(*offset, meta.appended_at_ms, &mut transitions);
             }
             Some((Control::Queues(own), _)) => commands = own,
             Some((

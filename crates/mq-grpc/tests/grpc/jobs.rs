@@ -121,9 +121,9 @@ async fn the_deletion_of_a_queue_or_a_topic_ends_its_waits() {
         let first = stream.message().await.unwrap().unwrap().answers.remove(0);
         assert_eq!(first.status.unwrap().state(), JobState::Unknown);
         if deletes_topic {
-            running.delete("t").await
+            running.delete("t").await;
         } else {
-            running.delete_queue("t").await
+            running.delete_queue("t").await;
         }
         assert_eq!(answers(stream).await[&1].state(), JobState::Deleted);
     }

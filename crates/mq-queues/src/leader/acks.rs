@@ -6,7 +6,6 @@
 
 use super::consumers::Departure;
 use super::context::TurnContext;
-use super::lookahead::Known;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
@@ -90,9 +89,7 @@ impl Queue {
             {
                 return false;
             }
-            (Verdict::Accept, _) => {
-                self.accept(offset, lock, taken.and_then(|taken| taken.known), result, context)
-            }
+            (Verdict::Accept, _) => self.accept(offset, lock, result, context),
             (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
             // The delivery has ended without failing, or this rejection is repeated after a redrive.
             (Verdict::Reject, None)
@@ -128,13 +125,12 @@ impl Queue {
         &mut self,
         offset: Offset,
         lock: Option<Lock>,
-        known: Option<Known>,
         result: Option<&[u8]>,
         context: &mut TurnContext<'_>,
     ) {
         if let Some(lock) = lock {
             self.isolation.has_success |= lock.is_suspect;
-            if let Some(known) = known {
+            if let Some(known) = self.taken.get(offset).and_then(|taken| taken.known) {
                 let age_ms = context.now.wall_ms.saturating_sub(known.appended_at_ms);
                 self.totals.count_ack(age_ms.max(0).cast_unsigned());
             }

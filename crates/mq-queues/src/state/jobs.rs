@@ -177,7 +177,7 @@ impl QueueState {
         }
         match ending {
             Some(ending) => {
-                drop(self.jobs.set_outcome(offset, NO_QUEUE, Some(JobOutcome { at_ms: entry.at_ms, ending })))
+                self.jobs.set_outcome(offset, NO_QUEUE, Some(JobOutcome { at_ms: entry.at_ms, ending }));
             }
             None => self.jobs.remove(offset),
         }

@@ -117,7 +117,10 @@ impl Waits {
                         self.query(Watching { watch, _permit: permit });
                     }
                     Err(error) => {
-                        self.answer(0, jobs.iter().map(|(number, _)| (*number, Err(error.clone()))).collect())
+                        self.answer(
+                            0,
+                            jobs.iter().map(|(number, _)| (*number, Err(error.clone()))).collect(),
+                        );
                     }
                 }
             }
