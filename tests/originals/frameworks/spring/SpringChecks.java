@@ -10,7 +10,9 @@ import java.util.concurrent.TimeoutException;
 import org.springframework.amqp.AmqpRejectAndDontRequeueException;
 import org.springframework.amqp.core.Message;
 import org.springframework.amqp.core.MessageListener;
+import org.springframework.amqp.core.Queue;
 import org.springframework.amqp.core.QueueBuilder;
+import org.springframework.amqp.rabbit.annotation.RabbitListener;
 import org.springframework.amqp.rabbit.connection.CachingConnectionFactory;
 import org.springframework.amqp.rabbit.connection.CorrelationData;
 import org.springframework.amqp.rabbit.core.RabbitAdmin;
@@ -19,11 +21,15 @@ import org.springframework.amqp.rabbit.listener.SimpleMessageListenerContainer;
 import org.springframework.amqp.rabbit.listener.adapter.MessageListenerAdapter;
 import org.springframework.amqp.rabbit.listener.adapter.ReplyingMessageListener;
 import org.springframework.amqp.rabbit.transaction.RabbitTransactionManager;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * Spring AMQP against the broker at HOST:PORT. Prints a line for each check, and exits with 1 if
- * one fails. Each check has its own connection and queues.
+ * Spring Boot's RabbitMQ starter against the broker at HOST:PORT. Prints a line for each check, and
+ * exits with 1 if one fails. Each check has its own connection and queues.
  */
 public final class SpringChecks implements AutoCloseable {
   private static final long WAIT_MS = 30_000;
@@ -39,6 +45,20 @@ public final class SpringChecks implements AutoCloseable {
     void run(SpringChecks checks) throws Exception;
   }
 
+  /** An application that leaves its connection, template and listener to auto-configuration. */
+  @EnableAutoConfiguration
+  static class Application {
+    @Bean
+    static Queue requests() {
+      return durableQueue().quorum().build();
+    }
+
+    @RabbitListener(queues = "#{requests.name}")
+    String answer(String request) {
+      return request + " is done";
+    }
+  }
+
   private SpringChecks(String address) {
     connections.setAddresses(address);
     template.setReceiveTimeout(WAIT_MS);
@@ -50,6 +70,7 @@ public final class SpringChecks implements AutoCloseable {
     String address = arguments[0];
     List<Boolean> results =
         List.of(
+            passes(address, "a Boot application answers", checks -> checks.application(address)),
             passes(address, "a transaction commits or rolls back", SpringChecks::transactions),
             passes(address, "a transacted listener rolls back", SpringChecks::transactedListener),
             passes(address, "a call is answered by direct reply-to", SpringChecks::directReplyTo),
@@ -77,6 +98,20 @@ public final class SpringChecks implements AutoCloseable {
       System.out.println("FAILED " + name);
       failure.printStackTrace(System.out);
       return false;
+    }
+  }
+
+  private void application(String address) {
+    String[] settings = {
+      "--spring.rabbitmq.addresses=" + address,
+      "--spring.rabbitmq.template.reply-timeout=" + WAIT_MS,
+      "--spring.main.banner-mode=off"
+    };
+    try (ConfigurableApplicationContext boot = SpringApplication.run(Application.class, settings)) {
+      String queue = boot.getBean(Queue.class).getName();
+      queues.add(queue);
+      RabbitTemplate configured = boot.getBean(RabbitTemplate.class);
+      expect(configured.convertSendAndReceive(queue, "order"), "order is done");
     }
   }
 
@@ -155,7 +190,7 @@ public final class SpringChecks implements AutoCloseable {
   private String publish(String key) throws Exception {
     CorrelationData sent = new CorrelationData();
     template.convertAndSend("", key, "order", sent);
-    String confirm = sent.getFuture().get(WAIT_MS, TimeUnit.MILLISECONDS).isAck() ? "ack" : "nack";
+    String confirm = sent.getFuture().get(WAIT_MS, TimeUnit.MILLISECONDS).ack() ? "ack" : "nack";
     return sent.getReturned() == null
         ? confirm
         : confirm + ", returned with " + sent.getReturned().getReplyCode();
