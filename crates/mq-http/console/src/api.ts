@@ -45,8 +45,32 @@ const identify: Interceptor = (next) => (request) => {
   return next(request);
 };
 
-// Relative, so that a proxy may serve the console below a path.
-const transport = createGrpcWebTransport({ baseUrl: ".", interceptors: [identify], defaultTimeoutMs: CALL_TIMEOUT_MS });
+/** The calls that were handed to the network, each by its abort signal. */
+const sentCalls = new WeakSet<AbortSignal>();
+
+function send(url: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+  if (init?.signal) sentCalls.add(init.signal);
+  return fetch(url, init);
+}
+
+/** A call that fails before it is sent, such as with a number out of range, would look like a broker that is down. */
+const markUnsent: Interceptor = (next) => async (request) => {
+  try {
+    return await next(request);
+  } catch (error) {
+    if (sentCalls.has(request.signal) || request.signal.aborted) throw error;
+    const message = `The request was not sent: ${ConnectError.from(error).rawMessage}`;
+    throw new ConnectError(message, Code.InvalidArgument, { "mq-reason": "INVALID_REQUEST" });
+  }
+};
+
+const transport = createGrpcWebTransport({
+  // Relative, so that a proxy may serve the console below a path.
+  baseUrl: ".",
+  fetch: send,
+  interceptors: [markUnsent, identify],
+  defaultTimeoutMs: CALL_TIMEOUT_MS,
+});
 
 export const api = {
   access: createClient(AccessService, transport),

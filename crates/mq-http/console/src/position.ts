@@ -1,10 +1,10 @@
 // A place in a log as people type it: start, end, an offset, a local time, or a time ago.
 
 import { create } from "@bufbuild/protobuf";
-import { timestampDate, timestampFromMs } from "@bufbuild/protobuf/wkt";
-import { UNIT_MS } from "./duration";
+import { timestampDate, timestampFromMs, timestampMs } from "@bufbuild/protobuf/wkt";
 import { localTime } from "./format";
 import { Anchor, type OffsetSpec, OffsetSpecSchema } from "./gen/mq/v1/record_pb";
+import { parseDuration } from "./quantity";
 
 export const POSITIONS = "start, end, an offset, -15m, or 2026-01-31 12:00";
 
@@ -15,14 +15,13 @@ export function atTime(ms: number): OffsetSpec {
   return create(OffsetSpecSchema, { spec: { case: "time", value: timestampFromMs(Math.round(ms)) } });
 }
 
+/** Takes every position but a time ago, which `absolutePosition` must convert first. */
 export function parsePosition(typed: string): OffsetSpec {
   const text = typed.trim().replace(/^@/, "");
   if (text === "start" || text === "earliest") return START;
   if (text === "end" || text === "latest") return END;
   if (/^\d{1,19}$/.test(typed.trim()) && BigInt(text) < 2n ** 63n)
     return create(OffsetSpecSchema, { spec: { case: "offset", value: BigInt(text) } });
-  const [, amount, unit] = text.match(/^-(\d{1,5}) ?([smhd])$/) ?? [];
-  if (unit) return atTime(Date.now() - Number(amount) * (UNIT_MS[unit] ?? 0));
   const dated = /^\d\d:\d\d/.test(text) ? localTime(Date.now()).slice(0, 11) + text : text;
   const [, date, clock = "00:00"] = dated.match(/^(\d{4}-\d\d-\d\d)(?:[ T](.+))?$/) ?? [];
   const ms = Date.parse(`${date}T${clock}`);
@@ -30,6 +29,21 @@ export function parsePosition(typed: string): OffsetSpec {
   if (!date || Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date))
     throw new Error(`“${typed}” is not a valid position. Enter ${POSITIONS}.`);
   return atTime(ms);
+}
+
+/** The same position as a text that means the same later and in another time zone, such as `2026-01-31 12:00:00+01:00`. */
+export async function absolutePosition(typed: string): Promise<string> {
+  const ago = typed.trim().match(/^@?-(.+)$/)?.[1];
+  if (ago) return zonedTime(Math.max(0, Date.now() - Number(await parseDuration(ago))));
+
+  const { spec } = parsePosition(typed);
+  return spec.case === "time" ? zonedTime(timestampMs(spec.value)) : typed.trim();
+}
+
+function zonedTime(ms: number): string {
+  const offsetMs = -new Date(ms).getTimezoneOffset() * 60_000;
+  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, 16);
+  return `${localTime(ms).replace(/\.000$/, "")}${offsetMs < 0 ? "-" : "+"}${offset}`;
 }
 
 /** The same position for mqctl. */

@@ -40,8 +40,20 @@ export function numberParam(name: string): number | undefined {
   return /^\d{1,15}$/.test(param(name)) ? Number(param(name)) : undefined;
 }
 
-/** Changes these parameters and keeps the others. An empty value removes one. */
+/** The parameters that say which page of a list is shown. */
+const PAGE_PARAM = /^(page|skip)(\.|$)/;
+/** The parameters that change neither the rows of a list nor their order. */
+const DETAIL_PARAMS = ["record", "columns", "explain"];
+
+/**
+ * Changes these parameters and keeps the others. An empty value removes one. A page belongs to the filter that it was
+ * reached with, so every list returns to its first page when a filter changes.
+ */
 export function setParams(changed: Params): void {
-  history.replaceState(null, "", href(route.value.path, { ...Object.fromEntries(route.value.params), ...changed }));
+  const changesRows = Object.entries(changed).some(
+    ([name, value]) => !PAGE_PARAM.test(name) && !DETAIL_PARAMS.includes(name) && String(value ?? "") !== param(name),
+  );
+  const kept = [...route.value.params].filter(([name]) => !(changesRows && PAGE_PARAM.test(name)));
+  history.replaceState(null, "", href(route.value.path, { ...Object.fromEntries(kept), ...changed }));
   route.value = parse();
 }

@@ -1,5 +1,5 @@
-// Creates, edits, pauses, runs and deletes schedules. SetSchedule both creates and replaces, and no call takes a
-// precondition, so each change first checks that the name still means what the user has seen.
+// Creates, edits, pauses, runs and deletes schedules. No call takes the expected definition as a precondition,
+// so each change of an existing schedule first checks that the name still means what the user has seen.
 
 import { create, equals } from "@bufbuild/protobuf";
 import type { VNode } from "preact";
@@ -34,13 +34,6 @@ async function ifUnchanged<Result>(shown: Schedule, call: () => Promise<Result>)
   return call();
 }
 
-async function setIfNew(schedule: Schedule, validateOnly: boolean): Promise<SetScheduleResponse> {
-  const dryRun = await api.schedule.setSchedule({ schedule, validateOnly: true });
-  if (!dryRun.created)
-    throw new Error(`The schedule ${schedule.name} already exists. Edit it, or choose another name.`);
-  return validateOnly ? dryRun : api.schedule.setSchedule({ schedule });
-}
-
 function previewNextRun({ nextTime }: SetScheduleResponse): VNode {
   return (
     <Notice tone="good">
@@ -53,8 +46,8 @@ export function createSchedule(): void {
   const { fields, read } = scheduleForm();
   const named = (values: ScheduleValues & Record<"name" | "topic", string>): Schedule => ({
     ...read(values),
-    name: values.name.trim(),
-    topic: values.topic.trim(),
+    name: values.name,
+    topic: values.topic,
   });
   propose({
     title: "Create a schedule",
@@ -64,9 +57,9 @@ export function createSchedule(): void {
       topic: { label: "Topic", isRequired: true, perRow: 2 },
       ...fields,
     },
-    allowsEarlyEnter: true,
-    command: (values) => setCommand(named(values)),
-    run: (values, validateOnly) => setIfNew(named(values), validateOnly),
+    command: (values) => setCommand(named(values), { createOnly: true }),
+    run: (values, validateOnly) =>
+      api.schedule.setSchedule({ schedule: named(values), validateOnly, createOnly: true }),
     preview: previewNextRun,
     done: ({ created }) =>
       created ? "Created the schedule." : "Replaced a schedule that was created with this name at the same moment.",
@@ -84,7 +77,6 @@ export function editSchedule({ schedule, recordHidden }: Listed): void {
     action: "Save",
     text: `Its records will be written to ${schedule.topic} with your permissions.`,
     fields,
-    allowsEarlyEnter: true,
     command: (values) => setCommand(read(values)),
     run: (values, validateOnly) =>
       ifUnchanged(schedule, () => api.schedule.setSchedule({ schedule: read(values), validateOnly })),

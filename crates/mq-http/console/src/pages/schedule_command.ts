@@ -11,7 +11,7 @@ function fitsInArguments(schedule: Schedule): boolean {
   return fitsAsText(schedule) && hasPlainHeaders && schedule.key?.length !== 0;
 }
 
-function withArguments(schedule: Schedule): string {
+function withArguments(schedule: Schedule, createOnly: boolean): string {
   const text = (bytes: Uint8Array | undefined): string | undefined => bytes && asText(bytes);
   return mqctl(
     "schedule set",
@@ -25,6 +25,7 @@ function withArguments(schedule: Schedule): string {
     schedule.headers.map(({ key, value }) => flag("--header", `${key}=${text(value)}`)),
     flag("--skip-missed", schedule.skipMissed),
     flag("--skip-if-unfinished", schedule.skipIfUnfinished),
+    flag("--create-only", createOnly),
   );
 }
 
@@ -52,6 +53,6 @@ function withStateFile(schedule: Schedule): string {
   return `printf %s ${quoted(file)} | mqctl apply -`;
 }
 
-export function setCommand(schedule: Schedule): string {
-  return fitsInArguments(schedule) ? withArguments(schedule) : withStateFile(schedule);
+export function setCommand(schedule: Schedule, { createOnly = false } = {}): string {
+  return fitsInArguments(schedule) ? withArguments(schedule, createOnly) : withStateFile(schedule);
 }

@@ -1,7 +1,7 @@
 // The fields of a dialog for a schedule's timing and record.
 
 import { create } from "@bufbuild/protobuf";
-import { durationWord, parseDuration } from "../duration";
+import { durationWord } from "../duration";
 import { type Schedule, ScheduleSchema } from "../gen/mq/v1/schedule_service_pb";
 import { type ContentValues, contentForm } from "../records/form";
 import type { Field } from "../ui/change";
@@ -23,6 +23,7 @@ export function scheduleForm(original?: Schedule): ScheduleForm {
     zone: { label: "Time zone", value: original?.zone, hint: "For cron; UTC if empty", perRow: 3 },
     every: {
       label: "Or an interval",
+      kind: "duration",
       value: durationWord(Number(original?.everyMs ?? 0)),
       hint: "Such as 90s or 1h 30m",
       perRow: 3,
@@ -43,16 +44,15 @@ export function scheduleForm(original?: Schedule): ScheduleForm {
   };
 
   const read = (values: ScheduleValues): Schedule => {
-    const cron = values.cron.trim();
-    const every = values.every.trim();
+    const { cron, every, zone } = values;
     if (Boolean(cron) === Boolean(every)) throw new Error("Enter either a cron expression or an interval.");
 
     return create(ScheduleSchema, {
       name: original?.name,
       topic: original?.topic,
       cron,
-      everyMs: BigInt(every && parseDuration(every)),
-      zone: values.zone.trim(),
+      everyMs: BigInt(every),
+      zone,
       ...content.read(values),
       skipMissed: values.missed === SKIP,
       skipIfUnfinished: values.unfinished === SKIP,

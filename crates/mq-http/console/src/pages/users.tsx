@@ -91,9 +91,10 @@ function remove(kind: "user" | "role", name: string): void {
 
 /** Without a user, the default quota. */
 function setQuota(user: string, quota: Quota | undefined): void {
-  const field = (label: string, value: bigint | undefined): Field => ({
+  const field = (label: string, kind: "size" | "number", value: bigint | undefined): Field => ({
     label,
-    kind: "number",
+    kind,
+    hint: kind === "size" ? "Such as 500kB or 10MiB" : undefined,
     value: String(value ?? ""),
   });
   const isRemoved = (values: Record<string, string>): boolean => Object.values(values).every((value) => !value);
@@ -102,10 +103,10 @@ function setQuota(user: string, quota: Quota | undefined): void {
     action: "Set",
     text: "Limits apply per second and per broker; 0 means unlimited. Leave all fields empty to remove the quota.",
     fields: {
-      "bytes-in": field("Bytes in", quota?.bytesInPerSecond),
-      "bytes-out": field("Bytes out", quota?.bytesOutPerSecond),
-      requests: field("Requests", quota?.requestsPerSecond),
-      connections: field("New connections", quota?.connectionsPerSecond),
+      "bytes-in": field("Bytes in", "size", quota?.bytesInPerSecond),
+      "bytes-out": field("Bytes out", "size", quota?.bytesOutPerSecond),
+      requests: field("Requests", "number", quota?.requestsPerSecond),
+      connections: field("New connections", "number", quota?.connectionsPerSecond),
     },
     command: (values) =>
       mqctl(

@@ -63,7 +63,7 @@ export function contentForm(original: Content = { value: new Uint8Array(), heade
 
   return {
     fields: {
-      key: { label: "Key", value: first.key },
+      key: { label: "Key", kind: "verbatim", value: first.key },
       value: { label: "Value", kind: "lines", value: first.value },
       headers: { label: "Headers", kind: "lines", value: first.headers, hint: "One name=value pair per line." },
       encoding: {

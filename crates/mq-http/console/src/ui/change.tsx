@@ -2,28 +2,21 @@
 // mqctl, and asks for the name if the change cannot be undone.
 
 import { signal } from "@preact/signals";
-import type { ComponentChildren, VNode } from "preact";
+import type { ComponentChildren, JSX, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { failureOf } from "../api";
 import { visible } from "../format";
 import { refresh } from "../poll";
 import { onSubmit } from "./controls";
+import { type Field, Input, readFields, textOf, type Values } from "./field";
 import { Dialog } from "./layout";
 import { Command, Notice } from "./states";
+import { IsInDialog } from "./table";
+
+export type { Field };
 
 const TYPING_PAUSE_MS = 200;
 const TOAST_MS = 10_000;
-
-export interface Field {
-  label: string;
-  hint?: string;
-  value?: string;
-  isRequired?: boolean;
-  kind?: "number" | "password" | "lines";
-  options?: string[];
-  /** How many fields share its row. By default, only numbers and choices share one, as far as they fit. */
-  perRow?: 2 | 3;
-}
 
 export interface Change<Name extends string = string, Result = unknown> {
   title: string;
@@ -37,8 +30,6 @@ export interface Change<Name extends string = string, Result = unknown> {
   lasting?: string;
   /** The call has no `validateOnly`, so `run` is called only once. */
   lacksDryRun?: boolean;
-  /** Enter applies the change once its check has passed, even if pressed earlier. Not for previews that warn. */
-  allowsEarlyEnter?: boolean;
   command(values: Record<Name, string>): string;
   run(values: Record<Name, string>, validateOnly: boolean): Promise<Result>;
   preview?(result: Result): ComponentChildren;
@@ -76,7 +67,9 @@ export function Changes(): VNode {
   }, [shown]);
   return (
     <>
-      {open.value && <ChangeDialog key={open.value} change={open.value} />}
+      <IsInDialog.Provider value={true}>
+        {open.value && <ChangeDialog key={open.value} change={open.value} />}
+      </IsInDialog.Provider>
       <output>
         {shown && (
           <div class="toast">
@@ -93,69 +86,94 @@ export function Changes(): VNode {
   );
 }
 
-type Values = Record<string, string>;
-
-/** What is known about a change with these values. */
+/** What is known about a change with these typed texts. */
 interface Checked {
-  values: Values;
+  typed: Values;
+  /** What the dry run was made with, and so what is applied. Absent if there is a problem. */
+  values?: Values;
   command?: string;
   preview?: ComponentChildren;
   problem?: string;
 }
 
-async function check(change: Change, values: Values): Promise<Checked> {
+async function check(change: Change, typed: Values): Promise<Checked> {
   try {
+    const values = await readFields(change.fields ?? {}, typed);
     const command = change.command(values);
-    if (change.lacksDryRun) return { values, command };
+    if (change.lacksDryRun) return { typed, values, command };
     const result = await change.run(values, true);
     return {
+      typed,
       values,
       command,
       preview: change.preview?.(result) ?? <Notice tone="good">The dry run succeeded.</Notice>,
     };
   } catch (error) {
-    return { values, problem: failureOf(error).message };
+    return { typed, problem: failureOf(error).message };
   }
 }
 
+/** True for Enter, except on a button or a link. In a multi-line field, it needs Ctrl or Cmd. */
+function isSubmitKey({ key, target, isComposing, ctrlKey, metaKey }: KeyboardEvent): boolean {
+  if (key !== "Enter" || isComposing || !(target instanceof Element)) return false;
+  return target.matches("textarea") ? ctrlKey || metaKey : !target.matches("button, a, summary");
+}
+
 /**
- * Browsers ignore Enter while the submit button is disabled, as it is for a moment after each keystroke. The returned
- * handler remembers the key, and `apply` is called when the same values are ready.
+ * Makes Enter submit the form from any field. The submit button is disabled for a moment after each keystroke, so the
+ * key is remembered until the check ends. It is forgotten if the user types on, or if the check shows a warning or a
+ * table, which the user must have seen first.
  */
-function useEarlyEnter(values: Values, isReady: boolean, apply: () => void): (event: KeyboardEvent) => void {
-  const entered = useRef<Values>(undefined);
+function useEnter(isChecking: boolean): Pick<JSX.IntrinsicElements["form"], "ref" | "onKeyDown" | "onInput"> {
+  const form = useRef<HTMLFormElement>(null);
+  const isRemembered = useRef(false);
   useLayoutEffect(() => {
-    if (!isReady || entered.current !== values) return;
-    entered.current = undefined;
-    apply();
+    if (isChecking || !isRemembered.current) return;
+    isRemembered.current = false;
+    if (!form.current?.querySelector(".notice.warn, table")) form.current?.requestSubmit();
   });
-  return ({ key, target, isComposing }) => {
-    if (key === "Enter" && !isComposing && target instanceof HTMLInputElement) entered.current = values;
+  // Without a field, the browser would focus the Close button, and Enter would cancel.
+  useLayoutEffect(() => {
+    if (!form.current?.querySelector("input, textarea, select")) form.current?.focus();
+  }, []);
+  return {
+    ref: form,
+    onInput: () => {
+      isRemembered.current = false;
+    },
+    onKeyDown: (event) => {
+      if (!isSubmitKey(event)) return;
+      event.preventDefault();
+      // The key that has opened the dialog may still be held down.
+      if (event.repeat) return;
+      if (isChecking) isRemembered.current = true;
+      else form.current?.requestSubmit();
+    },
   };
 }
 
 function ChangeDialog({ change }: { change: Change }): VNode {
   const fields = Object.entries(change.fields ?? {});
-  const [values, setValues] = useState<Values>(() =>
+  const [typed, setTyped] = useState<Values>(() =>
     Object.fromEntries(fields.map(([name, field]) => [name, field.value ?? field.options?.[0] ?? ""])),
   );
   const [checked, setChecked] = useState<Checked>();
   const [typedName, setTypedName] = useState("");
   const [{ isBusy, problem }, setAttempt] = useState<{ isBusy?: boolean; problem?: string }>({});
-  const isComplete = fields.every(([name, field]) => !field.isRequired || values[name]);
+  const isComplete = fields.every(([name, field]) => !field.isRequired || textOf(field, typed[name] ?? ""));
   useEffect(() => {
     if (!isComplete) return setChecked(undefined);
     let isCurrent = true;
     const timer = setTimeout(
-      () => check(change, values).then((checked) => isCurrent && setChecked(checked)),
+      () => check(change, typed).then((checked) => isCurrent && setChecked(checked)),
       checked ? TYPING_PAUSE_MS : 0,
     );
     return () => {
       isCurrent = false;
       clearTimeout(timer);
     };
-  }, [change, values, isComplete]);
-  const apply = async (): Promise<void> => {
+  }, [change, typed, isComplete]);
+  const apply = async (values: Values): Promise<void> => {
     setAttempt({ isBusy: true });
     try {
       const result = await change.run(values, false);
@@ -171,25 +189,20 @@ function ChangeDialog({ change }: { change: Change }): VNode {
     refresh();
   };
   const name = change.confirmName === undefined ? undefined : visible(change.confirmName).trim();
-  const isReady =
-    checked?.values === values && !checked.problem && !isBusy && (name === undefined || typedName.trim() === name);
-  const onKeyDown = useEarlyEnter(values, isReady, apply);
-  const isChecking = isComplete && checked?.values !== values;
+  const values = checked?.typed === typed ? checked.values : undefined;
+  const isReady = values !== undefined && !isBusy && (name === undefined || typedName.trim() === name);
+  const enter = useEnter(isComplete && checked?.typed !== typed);
   return (
     <Dialog title={change.title} onClose={close}>
-      <form
-        class="stack"
-        onSubmit={onSubmit(() => isReady && apply())}
-        onKeyDown={change.allowsEarlyEnter && isChecking && !isBusy ? onKeyDown : undefined}
-      >
+      <form class="stack" tabIndex={-1} onSubmit={onSubmit(() => isReady && apply(values))} {...enter}>
         {change.text && <p>{change.text}</p>}
         {fields.map(([key, field]) => (
           <Input
             key={key}
             name={key}
             field={field}
-            value={values[key] ?? ""}
-            onChange={(value) => setValues({ ...values, [key]: value })}
+            value={typed[key] ?? ""}
+            onChange={(value) => setTyped({ ...typed, [key]: value })}
           />
         ))}
         {checked?.preview}
@@ -205,7 +218,7 @@ function ChangeDialog({ change }: { change: Change }): VNode {
         )}
         <div class="actions">
           {checked?.problem && (
-            <button type="button" onClick={() => setValues({ ...values })}>
+            <button type="button" onClick={() => setTyped({ ...typed })}>
               Check again
             </button>
           )}
@@ -218,55 +231,6 @@ function ChangeDialog({ change }: { change: Change }): VNode {
         </div>
       </form>
     </Dialog>
-  );
-}
-
-function Input({
-  name,
-  field: { label, hint, kind, options, perRow },
-  value,
-  onChange,
-}: {
-  name: string;
-  field: Field;
-  value: string;
-  onChange: (value: string) => void;
-}): VNode {
-  const id = `field-${name}`;
-  const common = {
-    id,
-    value,
-    spellcheck: false,
-    "aria-describedby": hint && `${id}-hint`,
-    onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
-  };
-  const control = (): VNode => {
-    if (options)
-      return (
-        <select {...common}>
-          {options.map((option) => (
-            <option key={option} value={option}>
-              {option}
-            </option>
-          ))}
-        </select>
-      );
-    if (kind === "lines")
-      return <textarea {...common} class="mono" rows={Math.min(10, 2 + value.split("\n").length)} />;
-    if (kind === "password") return <input {...common} type="password" autocomplete="new-password" />;
-    return kind === "number" ? (
-      <input {...common} type="number" min={0} />
-    ) : (
-      <input {...common} autocomplete="off" autocapitalize="none" />
-    );
-  };
-  const usualWidth = kind === "number" || options ? "half" : "";
-  return (
-    <div class={`field ${perRow ? `one-of-${perRow}` : usualWidth}`}>
-      <label for={id}>{label}</label>
-      {control()}
-      {hint && <small id={`${id}-hint`}>{hint}</small>}
-    </div>
   );
 }
 

@@ -37,6 +37,12 @@ function inUnits({ key, value }: Config): string | undefined {
   return key.endsWith(".ms") ? duration(Number(value)) : key.endsWith(".bytes") ? bytes(Number(value)) : undefined;
 }
 
+/** The broker converts the units. */
+function unitsHint(key: string): string {
+  if (key.endsWith(".ms")) return "Milliseconds, or a duration such as 90s or 7d. ";
+  return key.endsWith(".bytes") ? "Bytes, or a size such as 10MB or 1GiB. " : "";
+}
+
 export function Configs({ configs, kind, names, alter }: Props): VNode {
   const edit = ({ key, value, documentation, defaultValue }: Config): void => {
     // A value may delete records only after the user has seen how many: in the dry run, or else in a first refusal.
@@ -62,7 +68,7 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
         value: {
           label: "Value",
           value,
-          hint: `Leave empty to use the default${defaultValue && ` (${defaultValue})`}.`,
+          hint: `${unitsHint(key)}Leave empty to use the default${defaultValue && ` (${defaultValue})`}.`,
         },
       },
       lacksDryRun: kind === "queue",

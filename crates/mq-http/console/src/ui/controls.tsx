@@ -1,7 +1,7 @@
 // Inputs whose values are parameters of the URL.
 
 import type { VNode } from "preact";
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { param, setParams } from "../router";
 
 const TYPING_PAUSE_MS = 150;
@@ -26,17 +26,31 @@ interface InputProps {
   isInstant?: boolean;
 }
 
+/**
+ * An input whose text is never left on screen without being applied: until then it is marked as pending, and leaving
+ * the form's inputs or clearing the text submits the form.
+ */
 export function ParamInput({ name, label, placeholder = label, isInstant, class: style }: InputProps): VNode {
+  const input = useRef<HTMLInputElement>(null);
   const [typed, setTyped] = useState<{ text: string; over: string }>();
   if (typed && typed.over !== param(name)) setTyped(undefined);
   // An ordinary effect would cancel the timer only after the next paint. It could fire first, and undo the last key.
   useLayoutEffect(() => {
     if (!isInstant || !typed) return;
-    const timer = setTimeout(() => setParams({ [name]: typed.text, skip: "" }), TYPING_PAUSE_MS);
+    const timer = setTimeout(() => setParams({ [name]: typed.text }), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [typed, name, isInstant]);
+
+  const isPending = typed !== undefined && typed.text.trim() !== param(name).trim();
+  const onBlur = ({ relatedTarget: next }: FocusEvent): void => {
+    if (isInstant && typed) setParams({ [name]: typed.text });
+    const form = input.current?.form;
+    const willSubmit = next instanceof Element && form?.contains(next) && next.matches("input, [type=submit]");
+    if (!willSubmit && form?.querySelector("[data-pending]")) form.requestSubmit();
+  };
   return (
     <input
+      ref={input}
       type="search"
       class={style}
       name={name}
@@ -46,7 +60,13 @@ export function ParamInput({ name, label, placeholder = label, isInstant, class:
       autocomplete="off"
       autocapitalize="none"
       value={typed?.text ?? param(name)}
-      onInput={(event) => setTyped({ text: event.currentTarget.value, over: param(name) })}
+      data-pending={(isPending && !isInstant) || undefined}
+      title={isPending && !isInstant ? "Not applied yet. Press Enter." : undefined}
+      onBlur={onBlur}
+      onInput={({ currentTarget: { value, form } }) => {
+        setTyped({ text: value, over: param(name) });
+        if (!value && !isInstant && param(name)) form?.requestSubmit();
+      }}
     />
   );
 }

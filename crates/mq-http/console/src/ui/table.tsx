@@ -1,8 +1,8 @@
-// Tables, and their pages: cut here, or by the broker with a token or a number of rows to skip.
+// Tables, and their pages: cut here, or by the broker with a token or a number of rows to skip. The page is in the URL.
 
 import type { CallOptions } from "@connectrpc/connect";
-import type { ComponentChildren, VNode } from "preact";
-import { useState } from "preact/hooks";
+import { type ComponentChildren, createContext, type VNode } from "preact";
+import { useContext, useState } from "preact/hooks";
 import { count } from "../format";
 import type { UnansweredBroker } from "../gen/mq/v1/cluster_service_pb";
 import { usePoll } from "../poll";
@@ -47,6 +47,20 @@ interface TableProps<Row> {
   selection?: RowSelection<Row>;
 }
 
+/** A dialog is not in the URL, so neither are the pages of its tables. */
+export const IsInDialog = createContext(false);
+
+/** The URL parameter for the page of a table. A view may have several tables, which their first columns tell apart. */
+function pageParam<Row>(kind: "page" | "skip", columns: Column<Row>[]): string {
+  return `${kind}.${columns[0]?.title.toLowerCase().replace(/\W+/g, "-")}`;
+}
+
+function useSkip(name: string): [number, (skip: number) => void] {
+  const inDialog = useState(0);
+  if (useContext(IsInDialog)) return inDialog;
+  return [numberParam(name) ?? 0, (skip) => setParams({ [name]: skip || "" })];
+}
+
 export function Table<Row>({
   columns,
   rows,
@@ -57,7 +71,7 @@ export function Table<Row>({
   rowKey,
   selection,
 }: TableProps<Row>): VNode {
-  const [wanted, setSkip] = useState(0);
+  const [wanted, setSkip] = useSkip(pageParam("skip", columns));
   const skip = wanted < rows.length ? wanted : 0;
   if (rows.length === 0 && empty) return empty;
   const shown = rows.slice(skip, skip + pageRows);
@@ -148,7 +162,7 @@ function Heading<Row>({
   const sort = (isSorted ? !sorting.descending : sortBy !== "name") ? `-${sortBy}` : sortBy;
   return (
     <th class={style} aria-sort={isSorted ? order : undefined}>
-      <button type="button" onClick={() => setParams({ sort, skip: "" })}>
+      <button type="button" onClick={() => setParams({ sort })}>
         {title}
       </button>
     </th>
@@ -209,28 +223,34 @@ interface PagedProps<Row> extends Pick<TableProps<Row>, "columns" | "empty" | "r
 
 /** A list whose pages have tokens. Its `key` must change with what `load` asks for. */
 export function PagedTable<Row>({ load, ...table }: PagedProps<Row>): VNode {
-  const [tokens, setTokens] = useState<string[]>([]);
+  const name = pageParam("page", table.columns);
+  // The tokens of all pages up to this one, because none leads back.
+  const tokens = new URLSearchParams(param(name)).getAll("");
+  const setTokens = (tokens: string[]): void =>
+    setParams({ [name]: String(new URLSearchParams(tokens.map((token) => ["", token]))) });
   const polled = usePoll((options) => load({ pageToken: tokens.at(-1) ?? "", pageSize: PAGE_ROWS }, options), tokens);
+  const emptyPage = (isLast: boolean): VNode | undefined => {
+    if (!isLast) return <Empty title="No results on this page">The next page may have more.</Empty>;
+    if (tokens.length === 0) return table.empty;
+    return <Empty title="No results on this page">The previous pages may have more.</Empty>;
+  };
+  const nextToken = polled.isStale ? undefined : polled.data?.nextPageToken;
   return (
-    <Loaded polled={polled}>
-      {({ rows, unanswered, nextPageToken }) => (
-        <>
-          <Unanswered brokers={unanswered} />
-          <Table
-            {...table}
-            rows={rows}
-            empty={
-              nextPageToken ? <Empty title="No results on this page">The next page may have more.</Empty> : table.empty
-            }
-          />
-          <Pager
-            text={`Page ${tokens.length + 1}`}
-            previous={tokens.length > 0 && (() => setTokens(tokens.slice(0, -1)))}
-            next={nextPageToken !== "" && !polled.isStale && (() => setTokens([...tokens, nextPageToken]))}
-          />
-        </>
-      )}
-    </Loaded>
+    <>
+      <Loaded polled={polled}>
+        {({ rows, unanswered, nextPageToken }) => (
+          <>
+            <Unanswered brokers={unanswered} />
+            <Table {...table} rows={rows} empty={emptyPage(nextPageToken === "")} />
+          </>
+        )}
+      </Loaded>
+      <Pager
+        text={`Page ${tokens.length + 1}`}
+        previous={tokens.length > 0 && (() => setTokens(tokens.slice(0, -1)))}
+        next={nextToken ? () => setTokens([...tokens, nextToken]) : false}
+      />
+    </>
   );
 }
 
