@@ -35,6 +35,16 @@ dpkg --install "$package"
 [ -s /usr/share/man/man1/mqd.1.gz ] || fail "there is no man page"
 demo "${as_mq[@]}" /usr/bin/mqd
 
+# dpkg computes missing checksums when it installs, so those of the archive itself are checked.
+dpkg-deb --raw-extract "$package" unpacked
+(cd unpacked && md5sum --check --strict --quiet DEBIAN/md5sums) || fail "md5sums is missing or wrong"
+[ "$(wc -l <unpacked/DEBIAN/md5sums)" = "$(find unpacked/usr -type f | wc -l)" ] || fail "md5sums lacks a file"
+size_kib=$(dpkg-deb --field "$package" Installed-Size)
+files_kib=$(find unpacked/{etc,usr} -type f -exec cat {} + | wc -c | awk '{print int($1 / 1024)}')
+entries_count=$(find unpacked/{etc,usr} | wc -l)
+((files_kib <= size_kib && size_kib <= files_kib + entries_count)) ||
+    fail "Installed-Size is '$size_kib', but the files have $files_kib KiB"
+
 # The unit's own command, with the configuration as it is shipped.
 read -ra serve < <(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/mqd.service)
 timeout 120 "${as_mq[@]}" "$(command -v "${serve[0]}")" "${serve[@]:1}" 2>log &

@@ -9,6 +9,10 @@ skopeo copy --quiet --all "oci-archive:$archive" oci:copy
 [ "$(skopeo --override-arch "$MQ_ARCHITECTURE" inspect --format '{{.Architecture}}' oci:copy)" = "$MQ_ARCHITECTURE" ] ||
     fail "the index has no image for $MQ_ARCHITECTURE"
 
+# Docker's containerd store cannot find an image under a short name. This check also holds where Docker has the other store.
+tar -xOf "$archive" index.json | grep -q '"io.containerd.image.name":"docker.io/library/mq:' ||
+    fail "the image has no fully qualified name for containerd"
+
 # Docker has a name for each architecture, or one for both if it uses the containerd store.
 mapfile -t names < <(docker load --input "$archive" | sed -n 's/^Loaded image: //p')
 image=$(printf '%s\n' "${names[@]}" | grep -- "-$MQ_ARCHITECTURE\$" || echo "${names[0]}")

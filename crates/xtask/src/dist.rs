@@ -4,6 +4,7 @@ mod contents;
 mod image;
 mod libraries;
 mod programs;
+mod runtimes;
 
 use std::{
     fs,

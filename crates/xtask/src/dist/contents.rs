@@ -10,8 +10,9 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::{Metadata, MetadataCommand, Package};
+use serde_json::Value;
 
-use super::{Release, copy_file, with_directory};
+use super::{Release, copy_file, runtimes, with_directory};
 use crate::{
     cargo::{cargo_command, execute, output_of},
     static_build::Architecture,
@@ -32,7 +33,8 @@ The programs contain the Rust standard library (MIT OR Apache-2.0) and the libra
 Rust crate, including those under the MPL-2.0, is published in Rust's package registry under the name and version given here.
 
 They are linked statically with the C library of the build machine, normally the GNU C Library (LGPL-2.1-or-later). To link
-them with another version, build them from mq's source code with deploy/build.sh.
+them with another version, build them from mq's source code with deploy/build.sh. They also contain GCC's runtime library
+(GPL-3.0-or-later WITH GCC-exception-3.1).
 ";
 
 /// The crates that are linked into the programs, for any architecture.
@@ -120,5 +122,10 @@ pub(super) fn write_sbom(release: &Release, crates: &[Package], scratch: &Path) 
     syft.args(["scan", "dir:.", "--quiet", "--source-name=mq", "--source-version", &release.version]);
     syft.arg(format!("--output=cyclonedx-json={}", sbom.display())).current_dir(scratch);
     // By default, Syft asks its makers' server for updates, and lists the lock files with their paths on this machine.
-    execute(syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none"))
+    execute(syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none"))?;
+
+    let mut document: Value = serde_json::from_slice(&fs::read(&sbom)?)?;
+    let components = document["components"].as_array_mut().context("Syft has listed no components")?;
+    components.extend(runtimes::components(&release.root)?);
+    fs::write(sbom, document.to_string()).context("cannot write the SBOM")
 }

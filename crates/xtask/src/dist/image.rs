@@ -47,7 +47,11 @@ pub(super) fn pack(release: &Release, prefixes: &[(Architecture, PathBuf)], scra
     }
 
     let mut image = add_json(&layout, INDEX_TYPE, &index(&manifests))?;
-    image["annotations"] = json!({"org.opencontainers.image.ref.name": NAME});
+    // Docker's containerd store uses an annotation as the name verbatim, but looks up only fully qualified names.
+    image["annotations"] = json!({
+        "io.containerd.image.name": format!("docker.io/library/{NAME}"),
+        "org.opencontainers.image.ref.name": NAME,
+    });
     fs::write(layout.join("index.json"), index(&[image]).to_string())?;
     fs::write(layout.join("oci-layout"), json!({"imageLayoutVersion": "1.0.0"}).to_string())?;
     // Without the containerd store, `docker load` reads only this file, and needs a name for each architecture.

@@ -2,6 +2,7 @@
 //! symbols go into a tarball of their own; debuggers and profilers find them beside the programs.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -95,16 +96,31 @@ fn write_debian_package(release: &Release, architecture: Architecture, prefix: &
     let example = fs::read_to_string(release.root.join("deploy/mqd.example.toml"))?;
     fs::write(with_directory(tree.join("etc/mq/mqd.toml"))?, commented_out(&example))?;
     execute(Command::new("gzip").args(["-9", "--no-name", "--recursive"]).arg(tree.join("usr/share/man")))?;
-    let control = fs::read_to_string(tree.join("DEBIAN/control"))?;
-    fs::write(
-        tree.join("DEBIAN/control"),
-        control.replace("VERSION", &release.version).replace("ARCHITECTURE", architecture.package_name),
-    )?;
+
+    let control = fs::read_to_string(tree.join("DEBIAN/control"))?
+        .replace("VERSION", &release.version)
+        .replace("ARCHITECTURE", architecture.package_name)
+        .replace("SIZE_KIB", &installed_size_kib(&tree)?.to_string());
+    fs::write(tree.join("DEBIAN/control"), control)?;
+    fs::write(tree.join("DEBIAN/md5sums"), md5sums(&tree)?)?;
     set_modes(&tree)?;
 
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.args(["--root-owner-group", "-Zgzip", "--build"]).arg(&tree);
     output_of(dpkg.arg(release.debian_package(architecture))).map(drop)
+}
+
+/// As Debian's policy specifies, each file is rounded up to whole KiB, and each directory counts as one.
+fn installed_size_kib(tree: &Path) -> Result<u64> {
+    let mut find = Command::new("find");
+    find.args(["etc", "usr", "-type", "f", "-printf", "%s\n", "-o", "-printf", "1\n"]).current_dir(tree);
+    output_of(&mut find)?.lines().map(|size_bytes| Ok(size_bytes.parse::<u64>()?.div_ceil(1024))).sum()
+}
+
+/// The checksums for `dpkg --verify` and debsums. Those of `etc` are omitted, because dpkg records them for conffiles.
+fn md5sums(tree: &Path) -> Result<String> {
+    let files = output_of(Command::new("find").args(["usr", "-type", "f"]).current_dir(tree))?;
+    output_of(Command::new("md5sum").args(BTreeSet::from_iter(files.lines())).current_dir(tree))
 }
 
 /// A configuration file with its sections, in which each key is a comment.
