@@ -64,11 +64,13 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: mq
+  annotations: {checksum/pod-template: "81d87e639a37b8a8"} # tells Helm whether an upgrade restarts the brokers
 spec:
   serviceName: mq-brokers
   replicas: 3
   ordinals: {start: 1} # a pod's index is its broker id, and ids begin at 1
   podManagementPolicy: Parallel # no broker is ready before all three have founded the cluster
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: mq}
   template:

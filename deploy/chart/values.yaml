@@ -9,6 +9,11 @@ fullnameOverride: ""
 # The number of brokers. To reduce it, follow the steps that `helm upgrade` prints.
 replicas: 3
 
+# RollingUpdate: an upgrade restarts the brokers one by one, and is refused if that would stop a second broker. Only Kubernetes'
+#                feature gate MaxUnavailableStatefulSet also halts a restart in progress, a rollback, or a restart without Helm.
+# OnDelete:      an upgrade restarts no broker. A pod gets the new values when you delete it.
+updateStrategy: RollingUpdate
+
 # A broker sizes itself for its memory limit.
 resources:
   requests: {cpu: "1", memory: 4Gi}
@@ -37,7 +42,7 @@ tls:
   source: generated
   # For example {name: mq-ca, kind: Issuer}. It must be a private CA: it has to provide ca.crt, and to allow URI names.
   issuerRef: {}
-  # Further host names for the certificates.
+  # Further host names and IP addresses for the certificates.
   extraHosts: []
 clusterDomain: cluster.local
 
@@ -65,9 +70,25 @@ backups:
   credentialsSecret: ""
   # A config map whose key ca.crt has the CAs for an HTTPS store, since the image contains none.
   caConfigMap: ""
-  # The schedule. A job sets it when it changes. If `every` is empty, the schedule is left as it is.
+  # The schedule. A job sets it when it or the image changes. If `every` is empty, the schedule is left as it is.
   every: 5m
   keep: 7d
+  # A secret whose keys tls.crt and tls.key are an administrator's client certificate, for that job. Empty: the chart obtains one
+  # for "admin". With tls.source=secrets or tls.user_rules it cannot, and the job needs the current password in the admin secret.
+  certificateSecret: ""
+
+# The brokers' service account, to which a cloud role for the object store is bound. Such a role also needs
+# config: {store.machine_credentials: true}, and on Azure podLabels: {azure.workload.identity/use: "true"}.
+serviceAccount:
+  create: false
+  # Empty: RELEASE if the chart creates the account, and otherwise the namespace's default account.
+  name: ""
+  # For example {eks.amazonaws.com/role-arn: ARN}.
+  annotations: {}
+
+# Further volumes of the brokers' pods, and their mounts in the container mqd, as in a pod's specification.
+extraVolumes: []
+extraVolumeMounts: []
 
 # Objects for the Prometheus operator.
 prometheus:

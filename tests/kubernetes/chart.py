@@ -6,8 +6,10 @@ DIRECTORY.
 
 import base64
 import contextlib
+import itertools
 import json
 import os
+import shlex
 import shutil
 import socket
 import ssl
@@ -24,6 +26,8 @@ NAMESPACE = "shop"
 NODES_COUNT = 4
 #: The last release whose deploy/kubernetes.yaml was written by hand.
 RELEASE_WITHOUT_CHART = "e63fa5b8"
+#: The last release whose chart left the update strategy to Kubernetes' defaults.
+RELEASE_WITHOUT_STRATEGY = "66e62422"
 STATE = """
 [[topics]]
 name = "declared"
@@ -59,14 +63,24 @@ class Installation:
     def pod_ids(self):
         return {pod["metadata"]["uid"] for name, pod in self.objects("pods").items() if name.removeprefix("mq-").isdigit()}
 
-    def wait_for_brokers(self, count):
-        def is_rolled_out():
-            brokers = self.api.get(f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/mq")
-            status = brokers["status"]
-            counts = [status.get(key) for key in ["replicas", "readyReplicas", "updatedReplicas"]]
-            return status.get("observedGeneration") == brokers["metadata"]["generation"] and counts == [count] * 3
+    def wait_for_status(self, namespace=NAMESPACE, **expected):
+        """Waits until Kubernetes has acted on the latest version of the StatefulSet, and its status has these fields."""
 
-        wait_for(f"{count} brokers", is_rolled_out)
+        def is_reached():
+            brokers = self.api.get(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/mq")
+            return (expected | {"observedGeneration": brokers["metadata"]["generation"]}).items() <= brokers["status"].items()
+
+        wait_for(f"brokers with {expected}", is_reached)
+
+    def wait_for_brokers(self, count):
+        self.wait_for_status(replicas=count, readyReplicas=count, updatedReplicas=count)
+
+    def wait_for_schedule(self, every):
+        def results():
+            return [job["status"].get("succeeded") for job in self.api.get(f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs")["items"]]
+
+        wait_for("the job for backups", lambda: results() == [1])
+        assert f"every {every}" in self.local("backup status")
 
     def local(self, line):
         return self.run("kubectl", "exec", "mq-1", "--", "mqctl", "--local=/data", *line.split()).stdout
@@ -126,6 +140,9 @@ def restart_with_all_options(mq):
         "externalKafka": {"domain": "mq.example"},
         "backups": start_store(mq),
         "podLabels": {"team": "platform"},
+        "serviceAccount": {"create": True, "annotations": {"example.com/role": "backups"}},
+        "extraVolumes": [{"name": "extra", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "extra", "mountPath": "/extra"}],
         "config": {"limits.request_bytes_max": 32 << 20, "log.syncfs": False},
     }
     secrets, pod_ids = mq.secrets(), mq.pod_ids()
@@ -150,9 +167,10 @@ def restart_with_all_options(mq):
     assert "declared" in mq.client("topic list", "billing", "a long password").stdout
     racks = [broker["rack"] for broker in json.loads(mq.local("cluster info -o json"))["brokers"]]
     assert racks == ["zone-1", "zone-2", "zone-0"], racks
-    jobs = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
-    wait_for("the job for backups", lambda: [job["status"].get("succeeded") for job in mq.api.get(jobs)["items"]] == [1])
-    assert "every 1h" in mq.local("backup status")
+    mq.wait_for_schedule("1h")
+    assert mq.objects("pods")["mq-1"]["spec"]["serviceAccountName"] == "mq"
+    assert mq.objects("serviceaccounts")["mq"]["metadata"]["annotations"]["example.com/role"] == "backups"
+    mq.local("export /extra/state.toml")  # fails unless the volume is mounted, because the root file system is read-only
     with socket.create_connection((mq.objects("pods")["mq-2"]["status"]["podIP"], 9094), timeout=60) as plain:
         context = ssl.create_default_context(cafile=mq.api.directory / "ca.crt")
         context.wrap_socket(plain, server_hostname="mq-2.mq.example").close()
@@ -179,16 +197,57 @@ def scale_up_and_down(mq, values):
     mq.wait_for_brokers(3)
 
 
+def upgrade_with_a_broker_down(mq, values):
+    """Follows the steps that the refusal prints."""
+    mq.run("kubectl", "cordon", "node-1")
+    mq.run("kubectl", "delete", "pod", "mq-1")
+    mq.wait_for_status(replicas=3, readyReplicas=2)
+    mq.upgrade(values)
+
+    values = values | {"podAnnotations": {"repaired": "yes"}}
+    assert "mq-1 is not ready" in mq.upgrade(values, check=False).stderr
+    mq.upgrade(values | {"updateStrategy": "OnDelete"})
+    mq.wait_for_status()
+    assert "mq-1 is not ready" in mq.upgrade(values, check=False).stderr
+    assert not [name for name, pod in mq.objects("pods").items() if "deletionTimestamp" in pod["metadata"]]
+    mq.client("topic create available")
+
+    mq.run("kubectl", "delete", "pod", "mq-1")
+    mq.run("kubectl", "uncordon", "node-1")
+    mq.wait_for_status(readyReplicas=3, updatedReplicas=1)
+    mq.upgrade(values)
+    mq.wait_for_brokers(3)
+    return values
+
+
+def schedule_backups_after_a_password_change(mq, values):
+    mq.local("user alter admin --new-password-file /passwords/billing")
+    mq.upgrade(values | {"backups": values["backups"] | {"every": "2h"}})
+    mq.wait_for_schedule("2h")
+
+    # The job mounts a certificate from cert-manager in the same way.
+    (mq.api.directory / "ca.key").write_bytes(base64.b64decode(mq.secrets()["mq-ca"]["ca.key"]))
+    request = (
+        "openssl req -x509 -CA ca.crt -CAkey ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc "
+        "-keyout tls.key -out tls.crt -subj /CN=admin -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth"
+    )
+    subprocess.run(request.split(), cwd=mq.api.directory, check=True, capture_output=True)
+    files = [f"--cert={mq.api.directory}/tls.crt", f"--key={mq.api.directory}/tls.key"]
+    mq.run("kubectl", "create", "secret", "tls", "operator", *files)
+    mq.upgrade(values | {"backups": values["backups"] | {"every": "3h", "certificateSecret": "operator"}})
+    mq.wait_for_schedule("3h")
+
+
 def reinstall(mq, values):
     """The probes must not depend on the initial password, and the kept volumes must fit the kept secrets."""
     secrets = mq.secrets()
-    mq.local("user alter admin --new-password-file /passwords/billing")
     mq.run("helm", "uninstall", "mq")
     wait_for("the end of the brokers", lambda: not mq.pod_ids())
     mq.upgrade(values)
     mq.wait_for_brokers(3)
     assert mq.secrets() == secrets
     assert "orders" in mq.client("topic list", password="a long password").stdout
+    mq.wait_for_schedule("1h")
 
 
 def render_names(mq):
@@ -227,6 +286,100 @@ def adopt_the_older_manifest(mq):
     assert identities() == before and "data-mq-3" in before
 
 
+def install_the_older_chart(mq, namespace):
+    source = mq.api.directory / namespace
+    source.mkdir()
+    archive = subprocess.check_output(["git", "archive", RELEASE_WITHOUT_STRATEGY, "deploy"], cwd=ROOT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+    mq.api.create_namespace(namespace)
+    Installation(mq.api, mq.image, str(source / "deploy/chart")).upgrade({}, namespace=namespace)
+
+
+def upgrade_with_any_brokers_down(mq):
+    """The pods of this namespace never start. The test sets their readiness, and Kubernetes' controller deletes them."""
+    namespace = "degraded"
+    install_the_older_chart(mq, namespace)
+
+    def pod_ids():
+        return {name: pod["metadata"]["uid"] for name, pod in mq.objects("pods", namespace).items()}
+
+    def set_ready(flags):
+        """Replaces the pods first, so that no earlier rolling restart continues."""
+        mq.wait_for_status(namespace)
+        mq.run("kubectl", "delete", "pods", "--all", namespace=namespace)
+        wait_for("the pods", lambda: len(pod_ids()) == 3)
+        for number, is_ready in enumerate(flags, 1):
+            patch = json.dumps({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}})
+            mq.run("kubectl", "patch", "pod", f"mq-{number}", "--subresource=status", "--patch", patch, namespace=namespace)
+        mq.wait_for_status(namespace, availableReplicas=sum(flags))
+
+    # The remedy of the refusal must also work for the first upgrade from the older chart.
+    set_ready([False, True, True])
+    before = pod_ids()
+    values = {"podLabels": {"round": "first"}}
+    refusal = mq.upgrade(values, "--reuse-values", namespace=namespace, check=False).stderr
+    [patch] = [shlex.split(line) for line in refusal.splitlines() if " patch " in line]
+    mq.run("kubectl", *patch[3:], namespace=namespace)
+    mq.upgrade(values | {"updateStrategy": "OnDelete"}, namespace=namespace)
+    mq.wait_for_status(namespace)
+    assert pod_ids() == before
+
+    for round_number, flags in enumerate(itertools.product([False, True], repeat=3)):
+        set_ready(flags)
+        before = pod_ids()
+        upgrade = mq.upgrade({"podLabels": {"round": str(round_number)}}, namespace=namespace, check=False)
+        mq.wait_for_status(namespace)
+        stopped = [number for number in [1, 2, 3] if flags[number - 1] and pod_ids().get(f"mq-{number}") != before[f"mq-{number}"]]
+        assert stopped == ([3] if all(flags) else []), (flags, stopped)
+
+        # If only the brokers with the highest ids are down, Kubernetes replaces those first, which repairs a failed upgrade.
+        is_safe = list(flags) == sorted(flags, reverse=True)
+        assert upgrade.returncode == 0 if is_safe else "is not ready" in upgrade.stderr, (flags, upgrade.stderr)
+    mq.upgrade({"updateStrategy": "OnDelete"}, namespace=namespace)
+    mq.run("helm", "uninstall", "mq", namespace=namespace)
+
+
+def request_certificates(mq):
+    """cert-manager does not run, so the definition of its resource accepts any fields."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": "cert-manager.io",
+        "scope": "Namespaced",
+        "names": {"kind": "Certificate", "plural": "certificates"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    definition = {"metadata": {"name": "certificates.cert-manager.io"}, "spec": spec}
+    mq.api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    namespace = "issued"
+    path = f"/apis/cert-manager.io/v1/namespaces/{namespace}/certificates"
+    mq.api.create_namespace(namespace)
+    wait_for("the resource Certificate", lambda: mq.api.get(path))
+
+    names, addresses = ["mq.example", "192.0.2.7.example", "*.example"], ["192.0.2.7", "2001:db8::7", "::1"]
+    values = {
+        "tls": {"source": "cert-manager", "issuerRef": {"name": "ca"}, "extraHosts": addresses + names},
+        "backups": {"url": "/backups"},
+        "serviceAccount": {"name": "existing"},
+    }
+    mq.upgrade(values, namespace=namespace)
+    requests = {item["metadata"]["name"]: item["spec"] for item in mq.api.get(path)["items"]}
+    for request in [requests[f"mq-{number}"] for number in [1, 2, 3]]:
+        assert request["ipAddresses"] == addresses, request
+        assert [name for name in request["dnsNames"] if name in addresses + names] == names, request
+
+    [job] = mq.api.get(f"/apis/batch/v1/namespaces/{namespace}/jobs")["items"]
+    sources = job["spec"]["template"]["spec"]["volumes"][0]["projected"]["sources"]
+    assert requests["mq-backups"]["commonName"] == "admin"
+    assert [source["secret"]["name"] for source in sources] == ["mq-1", requests["mq-backups"]["secretName"]]
+
+    brokers = mq.api.get(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/mq")
+    assert brokers["spec"]["template"]["spec"]["serviceAccountName"] == "existing"
+    assert "existing" not in mq.objects("serviceaccounts", namespace)
+    annotated = values | {"serviceAccount": {"annotations": {"example.com/role": "backups"}}}
+    assert "serviceAccount.create" in mq.upgrade(annotated, namespace=namespace, check=False).stderr
+    mq.run("helm", "uninstall", "mq", namespace=namespace)
+
+
 def check(image, chart, directory):
     nodes.prepare_network()
     api = ControlPlane(directory)
@@ -236,6 +389,10 @@ def check(image, chart, directory):
     render_names(mq)
     adopt_the_older_manifest(mq)
     print("an installation from the older manifest keeps its objects and volumes", flush=True)
+    upgrade_with_any_brokers_down(mq)
+    print("whichever brokers are down, an upgrade stops no further one", flush=True)
+    request_certificates(mq)
+    print("cert-manager is asked for the names, the addresses and the backup job's certificate", flush=True)
 
     nodes.start(api, image, NODES_COUNT)
     for number in range(1, NODES_COUNT + 1):
@@ -248,6 +405,10 @@ def check(image, chart, directory):
         scale_up_and_down(mq, values)
         assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
         print("a fourth broker was added, and removed only after its data had moved", flush=True)
+        values = upgrade_with_a_broker_down(mq, values)
+        print("with one broker down, an upgrade was refused, and the printed steps have completed it", flush=True)
+        schedule_backups_after_a_password_change(mq, values)
+        print("the backup job has worked after a change of the password", flush=True)
         reinstall(mq, values)
         print("a changed password and the data have survived an uninstall", flush=True)
     finally:

@@ -36,6 +36,16 @@ label, and the longest suffix must fit into 63 characters; Kubernetes would refu
 {{ include "mq.name" . }}-{{ eq .Values.tls.source "generated" | ternary "ca" "1" }}
 {{- end }}
 
+{{/* The brokers' service account. Empty: the namespace's default. */}}
+{{- define "mq.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "mq.name" $)) }}{{ end }}
+{{- end }}
+
+{{/* `helm upgrade --reuse-values` takes the defaults of the installed chart, which may lack this value. */}}
+{{- define "mq.updateStrategy" -}}
+{{ .Values.updateStrategy | default "RollingUpdate" }}
+{{- end }}
+
 {{- define "mq.podSecurity" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
