@@ -9,6 +9,7 @@ mod cluster;
 mod connections;
 mod exchanges;
 mod failure;
+mod feature_flags;
 mod files;
 mod health;
 mod hosts;

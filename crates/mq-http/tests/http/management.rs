@@ -134,6 +134,22 @@ async fn what_is_wrong_or_missing_is_refused_with_its_reason() {
 }
 
 #[tokio::test]
+async fn the_feature_flags_list_what_mq_has() {
+    let server = start().await;
+    let flags = server.get("feature-flags?columns=name,state").await;
+    for (kind, name) in [("stream", "stream_queue"), ("quorum", "quorum_queue")] {
+        assert!(flags.as_array().unwrap().contains(&json!({"name": name, "state": "enabled"})), "{flags}");
+        declare(&server, &format!("%2F/{kind}"), json!({"x-queue-type": kind})).await;
+        server.api(&format!("PUT feature-flags/{name}/enable"), json!({})).await;
+    }
+
+    assert_eq!(server.get("feature-flags?name=khepri_db").await, json!([]));
+    let refusal = server.api_as("", "PUT feature-flags/khepri_db/enable", &json!({})).await;
+    refusal.refused(400, "mq has no feature flag");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn an_exchange_that_hashes_gives_each_key_to_one_queue_and_always_the_same() {
     let server = start().await;
     server.api("PUT exchanges/%2F/shards", json!({"type": "x-consistent-hash"})).await;

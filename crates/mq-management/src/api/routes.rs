@@ -5,14 +5,16 @@ use super::call::Call;
 use super::connections::{self, Of};
 use super::failure::{Failure, Outcome};
 use super::messages::Answer;
-use super::{audience, cluster, exchanges, files, health, hosts, queues, topic_permissions, users};
-use futures::future::BoxFuture;
+use super::{
+    audience, cluster, exchanges, feature_flags, files, health, hosts, queues, topic_permissions, users,
+};
+use futures::future::{BoxFuture, ready};
 use serde_json::json;
 
 type Route<'a> = Option<BoxFuture<'a, Outcome>>;
 
 /// What mq lacks: the first segment of its paths, how many more its lists have at most, and what to say to a change.
-const MISSING: [(&str, usize, &str); 10] = [
+const MISSING: [(&str, usize, &str); 9] = [
     ("parameters", 2, "mq does not support shovels, federation or other parameters"),
     ("shovels", 1, "mq has no shovels"),
     ("federation-links", 1, "mq has no federation"),
@@ -20,7 +22,6 @@ const MISSING: [(&str, usize, &str); 10] = [
     ("vhost-limits", 1, "mq has no limits for a virtual host; see `mqctl quota`"),
     ("user-limits", 1, "mq has no such limits; see `mqctl quota`"),
     ("global-parameters", 0, "mq has no global parameters"),
-    ("feature-flags", 0, "mq has levels instead; see `mqctl cluster raise-level`"),
     ("deprecated-features", 1, "mq has no deprecated features"),
     ("extensions", 0, "mq has no plugins"),
 ];
@@ -132,6 +133,8 @@ fn of_cluster<'a>(call: &'a Call<'_>, method: &str, path: &'a [&'a str]) -> Rout
         "GET" &["whoami"] => users::whoami(call),
         "GET" &["cluster-name"] => cluster::name(call),
         "PUT" &["cluster-name"] => cluster::put_name(call),
+        "GET" &["feature-flags"] => feature_flags::list(call),
+        "PUT" &["feature-flags", name, "enable"] => ready(feature_flags::enable(name)),
         "GET" &["nodes"] => cluster::nodes(call),
         "GET" &["nodes", name] => cluster::node(call, name),
         "GET" &["nodes", name, "memory"] => cluster::node_memory(call, name),
