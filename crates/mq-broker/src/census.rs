@@ -46,6 +46,14 @@ impl Census {
         .await
     }
 
+    /// The size of each leader's log, in bytes; `None`: it has not answered.
+    pub(crate) async fn sizes(&self, topic: &Topic) -> Vec<Option<u64>> {
+        let quorums = topic.partitions.iter().map(|info| info.quorum).collect();
+        let survey = timeout_at(self.deadline, self.broker.diagnosis().survey_promptly(quorums)).await.ok();
+        let size = |info| Some(survey.as_ref()?.partition(info).leader_view?.size_bytes);
+        topic.partitions.iter().map(size).collect()
+    }
+
     pub(crate) async fn summaries(&self, queue: &ResolvedQueue) -> Vec<Result<Summary, Error>> {
         self.ask_each(&queue.topic, |partition| async move {
             self.broker.queues().describe(&queue.partition(partition.partition.into())?).await

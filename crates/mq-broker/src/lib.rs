@@ -83,9 +83,9 @@ pub use session::{
     HalfHandle, Held, JobAddress, JobAnswers, JobCalls, JobPlace, JobWatch, KafkaAcls, KeyedCalls,
     KeyedOutcomes, LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups,
     PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
-    RemotingBroker, RestoreRequest, RouteCalls, Samples, ScheduleCalls, ScheduleSet, ScheduleState,
-    SelectedConnections, SentJob, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls,
-    VisibleSchedule, Watcher,
+    RemotingBroker, RestoreRequest, RetentionEffect, RouteCalls, Samples, ScheduleCalls, ScheduleSet,
+    ScheduleState, SelectedConnections, SentJob, SeriesName, ShortHandle, StatsCalls, TopicDiskUse,
+    TransactionCalls, VisibleSchedule, Watcher,
 };
 pub use weak_list::WeakList;
 

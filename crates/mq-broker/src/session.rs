@@ -51,7 +51,7 @@ pub use backups::{BackupCalls, BackupsOverview};
 pub use check_backs::Watcher;
 pub use configs::ConfigCalls;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
-pub use deletions::{DeletionCalls, Deletions};
+pub use deletions::{DeletionCalls, Deletions, RetentionEffect};
 pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;

@@ -16,6 +16,7 @@ mod room;
 mod self_assigned;
 mod staging;
 mod transactions;
+mod versions;
 
 use crate::options::Options;
 use crate::state::State;
@@ -141,6 +142,7 @@ impl Leader {
         let Leader { draft, membership, .. } = self;
         check_not_self_assigned(draft, &request)?;
         backups::check_hand_over(draft, &request)?;
+        versions::check_offsets_version(draft, &request)?;
         Ok(Some(match request {
             Request::Heartbeat(heartbeat) => {
                 return Ok(answer_heartbeat(draft, membership, id, &heartbeat)?.map(Reply::Heartbeat));
@@ -151,7 +153,9 @@ impl Leader {
             Request::Undo(undo) => Reply::Changes(undo_seek(draft, &undo)?),
             Request::History(history) => Reply::Changes(list_history(draft, &history)?),
             Request::Describe(describe) => {
-                Reply::Group(describe_group(draft, membership, &describe.group, true)?)
+                let mut described = describe_group(draft, membership, &describe.group, true)?;
+                described.offsets_version = versions::offsets_version(draft, &describe.group);
+                Reply::Group(described)
             }
             Request::List(list) => Reply::Groups(list_groups(draft, membership, &list)?),
             Request::LowestPositions(asked) => Reply::Positions(lowest_positions(draft, &asked)),

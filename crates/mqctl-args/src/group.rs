@@ -31,7 +31,13 @@ pub enum Group {
     History(GroupHistory),
     /// Undo the last seek of a group that has no members
     #[command(after_help = examples::GROUP_UNDO)]
-    Undo(GroupChange),
+    Undo {
+        #[command(flatten)]
+        change: GroupChange,
+        /// Refuse if the offsets have changed since the --dry-run that printed this version
+        #[arg(long, value_name = "VERSION")]
+        if_version: Option<String>,
+    },
     /// Remove a member and reassign its partitions without waiting for its session timeout
     #[command(after_help = examples::GROUP_REMOVE_MEMBER)]
     RemoveMember {

@@ -310,14 +310,20 @@ fn changes_of_groups_name_their_partitions_and_offsets() {
             Seek(groups::Seek { group: group(), offsets, validate_only }),
             r#"seek group "g" to [orders/3 at 40]"#,
         ),
-        (Undo(groups::Undo { group: group(), validate_only }), r#"undo the last seek of group "g""#),
+        (
+            Undo(groups::Undo { group: group(), validate_only, ..Default::default() }),
+            r#"undo the last seek of group "g""#,
+        ),
         (Commit(commit.clone()), r#"commit for group "g" without a member: [orders/3 at 40]"#),
         (
             RemoveMember(groups::RemoveMember { group: group(), member: "m".into(), validate_only }),
             r#"remove member "m" of group "g""#,
         ),
         (ClassicLeave(leave), r#"remove member "m" of group "g""#),
-        (Delete(groups::Delete { group: group(), validate_only }), r#"delete group "g""#),
+        (
+            Delete(groups::Delete { group: group(), validate_only, ..Default::default() }),
+            r#"delete group "g""#,
+        ),
         (
             DeleteOffsets(groups::DeleteOffsets { group: group(), partitions: vec![partition] }),
             r#"delete the offsets of group "g" in [orders/3]"#,
@@ -326,5 +332,11 @@ fn changes_of_groups_name_their_partitions_and_offsets() {
         assert_eq!(group_change(&image(), &request).as_deref(), Some(expected));
     }
     assert_eq!(group_change(&image(), &Commit(groups::Commit { member: "m".into(), ..commit })), None);
-    assert_eq!(group_change(&image(), &Delete(groups::Delete { group: group(), validate_only: true })), None);
+    assert_eq!(
+        group_change(
+            &image(),
+            &Delete(groups::Delete { group: group(), validate_only: true, ..Default::default() })
+        ),
+        None
+    );
 }

@@ -43,10 +43,11 @@ pub struct PartitionLag {
 }
 
 impl PartitionLag {
-    /// How many offsets are not committed; `None`: unknown.
+    /// How many stored offsets are not committed; `None`: unknown.
     pub fn lag_records(&self) -> Option<u64> {
         let bounds = self.bounds?;
-        bounds.high_watermark.0.checked_sub(self.committed.unwrap_or(bounds.log_start).0)
+        let first = self.committed.map_or(bounds.log_start, |committed| committed.max(bounds.log_start));
+        bounds.high_watermark.0.checked_sub(first.0)
     }
 
     /// Whether the committed offset is known to lie outside the log.
@@ -60,6 +61,14 @@ impl PartitionLag {
     fn position(&self) -> Position {
         (self.partition.quorum, self.committed.unwrap_or(Offset(0)))
     }
+}
+
+/// How many stored offsets a change skips; negative: how many are read again. As for the lag, a partition without a committed
+/// offset counts as being at its log start.
+pub(crate) fn skipped_count(change: &groups::OffsetChange, bounds: Bounds) -> i64 {
+    let in_log =
+        |offset: Option<u64>| Offset(offset.unwrap_or(0)).max(bounds.log_start).min(bounds.high_watermark);
+    in_log(change.to).as_i64() - in_log(change.from).as_i64()
 }
 
 /// The lag in some partitions together. A figure is `None` if it is unknown for one of them.

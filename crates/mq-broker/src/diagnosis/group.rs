@@ -49,8 +49,11 @@ impl GroupStatus {
         };
         let last_commit_ms = self.partitions.iter().filter_map(|lag| lag.committed_at_ms).max();
         // Such a reader has chosen its partitions itself, unless the commits are from members that have left since.
+        // A seek sets the time of the last commit too, but is no sign of a reader.
         let commits_alone = last_commit_ms.is_some_and(|at_ms| {
-            at_ms >= self.group.changed_at_ms && now_ms.saturating_sub(at_ms) < RECENT_COMMIT_MS
+            at_ms >= self.group.changed_at_ms
+                && at_ms > self.group.sought_at_ms
+                && now_ms.saturating_sub(at_ms) < RECENT_COMMIT_MS
         });
         if members.is_empty() && commits_alone {
             finding(

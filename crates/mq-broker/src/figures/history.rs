@@ -15,9 +15,10 @@ use crate::figures::metrics::Measured;
 use crate::figures::metrics::queues::led_queues;
 use crate::figures::queue_rates::QueueRates;
 use crate::figures::totals;
+use mq_model::Feature;
 use mq_node::{Node, wall_ms};
 use mq_peer::wire::{call, response};
-use mq_types::TopicId;
+use mq_types::{Level, TopicId};
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,6 +29,9 @@ use tokio::task::spawn_blocking;
 pub const SERIES_PER_CALL_MAX: usize = 100;
 /// A broker that is killed loses the samples of at most this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(600);
+/// An unknown lag makes the cluster's sample infinite. Unlike NaN, which is no part at all, infinity survives every sum and
+/// maximum. An older broker would pass it on to its clients.
+const UNKNOWN_LAGS: Feature = Feature { name: "gaps for unknown lag", level: Level::SIXTEENTH };
 
 /// One broker's samples.
 pub(crate) struct History {
@@ -162,6 +166,10 @@ impl History {
         for (group, lag) in self.measured.groups.lags() {
             add(Metric::LagSeconds, None, &group, lag.ms.map_or(f64::NAN, |ms| ms as f64 / 1e3));
             add(Metric::LagRecords, None, &group, lag.records.map_or(f64::NAN, |count| count as f64));
+        }
+        if self.measured.groups.has_unknown_lag() && image.has(UNKNOWN_LAGS) {
+            add(Metric::LagSeconds, None, "", f64::INFINITY);
+            add(Metric::LagRecords, None, "", f64::INFINITY);
         }
 
         let queues = led_queues(&image, &self.node.views, |_| true);

@@ -4,19 +4,23 @@
 
 mod hazards;
 mod policies;
+mod retention;
+
+pub use retention::RetentionEffect;
 
 use super::BrokerSession;
 use crate::amqp::DeadLetterExchange;
 use crate::api::{Error, invalid};
 use crate::census::{Census, pending_count};
 use crate::queueing::ResolvedQueue;
-use crate::wall_ms;
 use futures::{StreamExt, stream};
 use hazards::{Hazard, QueueRecords, TopicRecords};
 use mq_model::access::Operation::{Alter, AlterConfigs};
 use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::Topic;
 use mq_model::queues::Summary;
+use retention::Limit;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -35,6 +39,10 @@ struct Affected {
     records_count: u64,
     /// How many of the records are beyond the new retention time already.
     expired_count: u64,
+    /// About how many of the records are beyond the new retention size already.
+    surplus_count: u64,
+    /// The same for each partition, if the change is that of one topic.
+    effects: Vec<RetentionEffect>,
     /// How many of the records a queue has not settled.
     unsettled_count: u64,
     /// The partitions that have not answered, and may have any number of records.
@@ -46,6 +54,14 @@ impl Deletions {
     /// A sentence for each cause, including those that affect only future records.
     pub fn all(&self) -> Vec<String> {
         self.0.iter().map(|(cause, affected)| affected.describe(cause)).collect()
+    }
+
+    /// What a change of one topic's retention means for its partitions. If both limits fall, the stricter one counts.
+    pub fn retention_effects(&self) -> Vec<RetentionEffect> {
+        let mut effects = Vec::from_iter(self.0.values().flat_map(|affected| &affected.effects).copied());
+        effects.sort_by_key(|effect| (effect.partition, Reverse(effect.expired_count)));
+        effects.dedup_by_key(|effect| effect.partition);
+        effects
     }
 
     /// A sentence for each cause that affects existing records.
@@ -72,6 +88,7 @@ impl Deletions {
         let sum = self.0.entry(cause).or_default();
         sum.records_count += affected.records_count;
         sum.expired_count += affected.expired_count;
+        sum.surplus_count += affected.surplus_count;
         sum.unsettled_count += affected.unsettled_count;
         sum.unknown_partitions_count += affected.unknown_partitions_count;
         sum.topics_count += usize::from(!affected.is_empty());
@@ -92,6 +109,10 @@ impl Affected {
         let details = [
             (self.topics_count > 1, format!(" in {} topics", self.topics_count)),
             (self.expired_count > 0, format!(", {} of them at once", self.expired_count)),
+            (
+                self.surplus_count > 0,
+                format!(", about {} of them beyond the limit already", self.surplus_count),
+            ),
             (
                 self.unsettled_count > 0,
                 format!(", including {} that a queue has not settled", self.unsettled_count),
@@ -140,7 +161,9 @@ impl<'a> DeletionCalls<'a> {
         }
         let defaults = Arc::clone(self.defaults.as_ref().unwrap_or(&topic.defaults));
         for hazard in hazards::of_topic(&topic, &Topic { configs, defaults, ..Topic::clone(&topic) }) {
-            deletions.add(hazard.cause, &self.count_in_topic(&topic, hazard.affects).await);
+            let affected = self.count_in_topic(&topic, hazard.affects).await;
+            deletions.add(hazard.cause, &affected);
+            deletions.0.entry(hazard.cause).or_default().effects = affected.effects;
         }
         Ok(deletions)
     }
@@ -249,12 +272,15 @@ impl<'a> DeletionCalls<'a> {
         }
 
         let mut affected = Affected::default();
-        for (bounds, unsettled_count) in self.census.bounds(topic).await.into_iter().zip(unsettled_counts) {
+        let mut stored_counts = vec![0; topic.partitions.len()];
+        let partitions = self.census.bounds(topic).await.into_iter().zip(unsettled_counts);
+        for (number, (bounds, unsettled_count)) in partitions.enumerate() {
             let (Ok(bounds), Some(unsettled_count)) = (bounds, unsettled_count) else {
                 affected.unknown_partitions_count += 1;
                 continue;
             };
             let stored_count = bounds.high_watermark.0.saturating_sub(bounds.log_start.0);
+            stored_counts[number] = stored_count;
             match affects {
                 TopicRecords::Stored { spares_unsettled, .. } => {
                     affected.records_count += stored_count;
@@ -267,11 +293,15 @@ impl<'a> DeletionCalls<'a> {
             }
         }
 
-        if let TopicRecords::Stored { age_ms_max: Some(age_ms), .. } = affects
+        if let TopicRecords::Stored { limit: Some(limit), .. } = affects
             && affected.records_count > 0
         {
-            let counts = self.census.older_than(topic, wall_ms().saturating_sub(age_ms).max(0)).await;
-            affected.expired_count = counts.into_iter().flatten().sum();
+            affected.effects = retention::effects(&self.census, topic, limit, &stored_counts).await;
+            let count = affected.effects.iter().map(|effect| effect.expired_count).sum();
+            match limit {
+                Limit::AgeMs(_) => affected.expired_count = count,
+                Limit::SizeBytes(_) => affected.surplus_count = count,
+            }
         }
         affected
     }

@@ -3,15 +3,16 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, group_change};
-use crate::coordination::group_lag::GroupStatus;
+use crate::coordination::group_lag::{GroupStatus, skipped_count, topics_of};
 use mq_auth::{AuditedChange, Permission};
 use mq_model::access::{Operation, ResourceType};
 use mq_model::groups::{
-    ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, PermittedTopics,
-    Profile, RemoveMember, Reply, Request, SelfAssigned, Subscription, SyncAssignment,
+    ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, OFFSETS_VERSIONS,
+    OffsetChange, PermittedTopics, Profile, RemoveMember, Reply, Request, SelfAssigned, Subscription,
+    SyncAssignment,
 };
 use mq_node::forward::Caller;
-use mq_types::{BrokerId, ErrorReason};
+use mq_types::{BrokerId, ErrorReason, Offset};
 use std::collections::BTreeSet;
 
 /// The calls of one session about consumer groups.
@@ -69,6 +70,9 @@ impl GroupCalls<'_> {
             }
             other => other,
         };
+        if request.offsets_version().is_some() {
+            self.client.count_if_error(self.client.node().images.current().require(OFFSETS_VERSIONS))?;
+        }
         let audit = self.audit_group_change(&request);
         let mut reply = self.client.count_if_error(audited(audit, self.ask_coordinator(request)).await)?;
         self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
@@ -232,6 +236,49 @@ impl GroupCalls<'_> {
         let _permit = self.client.count_if_error(parts.coordinators.admit_description(bytes))?;
         parts.surveyor.measure_lag(self.client.session(), std::slice::from_mut(&mut status)).await;
         Ok(status)
+    }
+
+    /// For each change of a seek or an undo, how many stored offsets it skips; negative: how many are read again. `None`: the
+    /// partition's leader has not answered. A broker that hangs delays this by a second and a half.
+    pub async fn skipped_counts(self, changes: &[OffsetChange]) -> Vec<Option<i64>> {
+        let image = self.client.image();
+        let position = |change: &OffsetChange| {
+            let topic = image.topics.get(&change.partition.topic())?;
+            Some((topic.partitions.get(change.partition.partition().0 as usize)?.quorum, Offset(0)))
+        };
+        let positions = changes.iter().filter_map(position).collect();
+        let tails = self.client.parts.surveyor.tails_of_all_brokers(self.client.session(), positions).await;
+
+        let count = |change| Some(skipped_count(change, tails.get(&position(change)?)?.bounds));
+        changes.iter().map(count).collect()
+    }
+
+    /// True if the client may describe the group and every topic in which it has an offset or a member.
+    ///
+    /// # Errors
+    /// The client's rules hide some topics, and the group's coordinator has no leader.
+    pub(super) async fn is_wholly_visible(self, group: &str) -> Result<bool, Error> {
+        let permissions = self.client.permissions();
+        if !permissions.allows(Permission::group(Operation::Describe, group)) {
+            return Ok(false);
+        }
+        if permissions.allows(Permission::all_topics(Operation::Describe)) {
+            return Ok(true);
+        }
+
+        let mut reply =
+            match self.ask_coordinator(Request::Describe(Describe { group: group.to_owned() })).await {
+                Err(error) if error.reason() == ErrorReason::UnknownGroup => return Ok(false),
+                outcome => outcome?,
+            };
+        let image = self.client.node().images.current();
+        let extent = |reply: &Reply| match reply {
+            Reply::Group(group) => Ok((group.offsets.len(), topics_of(&image, group).len())),
+            _ => Err(Error::WRONG_REPLY),
+        };
+        let whole = extent(&reply)?;
+        permissions.hide_in(&mut reply)?;
+        Ok(extent(&reply)? == whole)
     }
 
     /// The same as [`GroupCalls::coordinator_leader`], for a group or a transactional id that the client may describe.

@@ -67,9 +67,12 @@ pub struct Samples {
 }
 
 impl StatsCalls<'_> {
-    /// The topics that the client may describe, each with the brokers' parts. `None`: not every partition has exactly
-    /// one leader among those that have answered.
-    pub async fn topics(self) -> Result<Answers<(Arc<Topic>, Option<Vec<TopicTotals>>)>, Error> {
+    /// The topics that the client may describe and wants, each with the brokers' parts. `None`: not every partition has
+    /// exactly one leader among those that have answered.
+    pub async fn topics(
+        self,
+        is_wanted: impl Fn(&Topic) -> bool,
+    ) -> Result<Answers<(Arc<Topic>, Option<Vec<TopicTotals>>)>, Error> {
         let call = call::Totals::default();
         let Answers { items, unanswered } =
             self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
@@ -78,9 +81,8 @@ impl StatsCalls<'_> {
             parts.entry(std::mem::take(&mut part.topic_id)).or_default().push(part);
         }
         let image = self.client.image();
-        let live =
-            image.topics.values().filter(|topic| topic.deleted_at_ms.is_none() && !image.is_unlisted(topic));
-        let items = live.map(|topic| {
+        let listed = image.topics.values().filter(|topic| is_wanted(topic) && !image.is_unlisted(topic));
+        let items = listed.map(|topic| {
             let parts = parts.remove(&topic.id.0[..]);
             (Arc::clone(topic), parts.filter(|parts| is_whole(topic, parts.iter().map(|it| it.led_count))))
         });
@@ -178,7 +180,10 @@ impl StatsCalls<'_> {
     /// # Errors
     /// A metric has no such subject, or there is no such broker.
     pub async fn history(self, names: &[SeriesName], span: Duration) -> Result<Samples, Error> {
-        let keys: Vec<_> = self.client.count_if_error(names.iter().map(|name| self.key(name)).collect())?;
+        let mut keys = Vec::with_capacity(names.len());
+        for name in names {
+            keys.push(self.client.count_if_error(self.key(name).await)?);
+        }
         let span_ms = span.as_millis() as u64;
         let is_coarse = span_ms > STEP_COUNT * Resolution::Fine.step_ms();
         let step_ms = if is_coarse { Resolution::Coarse } else { Resolution::Fine }.step_ms();
@@ -201,11 +206,16 @@ impl StatsCalls<'_> {
                 }
             }
         }
+        // A sum with an unknown part is infinite, and clients get it as a gap.
+        merged.iter_mut().flatten().filter(|value| value.is_infinite()).for_each(|value| *value = f32::NAN);
         Ok(Samples { first_ms: first_step * step_ms, step_ms, series: Answers { items: merged, unanswered } })
     }
 
     /// `None`: the subject does not exist for this client.
-    fn key(self, SeriesName { metric, topic, group, broker }: &SeriesName) -> Result<Option<Key>, Error> {
+    async fn key(
+        self,
+        SeriesName { metric, topic, group, broker }: &SeriesName,
+    ) -> Result<Option<Key>, Error> {
         self.client.parts.surveyor.brokers_to_ask(*broker)?;
         let permissions = self.client.permissions();
         let key = |topic| Key { metric: *metric, topic, group: group.clone() };
@@ -216,7 +226,8 @@ impl StatsCalls<'_> {
                                are cluster-wide";
                 return Err(invalid("series", problem));
             }
-            (false, true) => permissions.allows(Permission::group(Describe, group)).then(|| key(None)),
+            // A group's samples are sums over its topics, from which a hidden one cannot be taken out.
+            (false, true) => self.client.groups().is_wholly_visible(group).await?.then(|| key(None)),
             (true, false) => self.client.topic(topic).ok().map(|topic| key(Some(topic.id))),
             (true, true) => {
                 self.client.queues().find(topic, group).ok().map(|queue| key(Some(queue.topic.id)))

@@ -7,6 +7,7 @@ use super::membership::sessions::member_with_epoch;
 use super::queries::{describe_group, unstable_partitions};
 use super::refusals::{busy_with_patterns, fenced, mismatch};
 use super::staging::{drop_staged, supersede_staged};
+use super::versions::offsets_version;
 use crate::state::classic_consumer::classic_subscription;
 use crate::state::group::Group;
 use crate::state::places::Places;
@@ -80,7 +81,7 @@ pub(crate) fn seek_offsets(draft: &mut Draft, seek: Seek) -> Result<Changes, Err
     if !validate_only && changes.changes.iter().any(|change| change.from != change.to) {
         record_offsets(draft, &group, Fact::Sought, String::new(), offsets);
     }
-    Ok(changes)
+    Ok(Changes { offsets_version: offsets_version(draft, &group), ..changes })
 }
 
 pub(crate) fn undo_seek(draft: &mut Draft, undo: &Undo) -> Result<Changes, Error> {
@@ -262,7 +263,7 @@ fn changes_by_seek<'a>(
         changed_at_ms: draft.wall_ms,
         is_seek: true,
     });
-    Changes { changes: changes.collect(), next: None }
+    Changes { changes: changes.collect(), ..Changes::default() }
 }
 
 pub(crate) fn delete_group(draft: &mut Draft, membership: &mut Membership, group: &str) {

@@ -51,7 +51,8 @@ pub(crate) fn list_history(draft: &Draft, request: &History) -> Result<Changes, 
         changed_at_ms: step.ended_at_ms,
         is_seek: step.is_seek,
     });
-    Ok(Changes { changes: changes.collect(), next: (steps.len() > count).then(|| steps[count - 1].1.number) })
+    let next = (steps.len() > count).then(|| steps[count - 1].1.number);
+    Ok(Changes { changes: changes.collect(), next, ..Changes::default() })
 }
 
 pub(crate) fn list_groups(draft: &Draft, membership: &Membership, list: &List) -> Result<GroupPage, Error> {
@@ -160,6 +161,8 @@ pub(crate) fn describe_group(
         shared_topics,
         members: if with_details { describe_members(draft, membership, name, group) } else { Vec::new() },
         offsets: if with_details { offsets.collect() } else { Vec::new() },
+        sought_at_ms: if with_details { group.places.sought_at_ms().unwrap_or(0) } else { 0 },
+        offsets_version: String::new(),
     })
 }
 

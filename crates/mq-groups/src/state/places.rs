@@ -30,6 +30,12 @@ impl Places {
         self.by_partition.get(&partition)?.position.as_ref()
     }
 
+    /// The time of the last seek or undo that is still the newest step of a partition.
+    pub(crate) fn sought_at_ms(&self) -> Option<i64> {
+        let newest_steps = self.by_partition.values().filter_map(|place| place.history.last());
+        newest_steps.filter(|step| step.is_seek).map(|step| step.ended_at_ms).max()
+    }
+
     /// How much more memory these offsets need at most, apart from longer histories.
     pub(crate) fn growth_bytes(&self, offsets: &[PartitionOffset], is_seek: bool) -> usize {
         let growth = |new: &PartitionOffset| match (self.position(new.partition), is_seek) {

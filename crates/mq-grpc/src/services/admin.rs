@@ -2,7 +2,7 @@
 
 use super::convert::{failed_partition, partition_spec, topic_id};
 use super::definitions::{apply_state, export_state};
-use super::describe::{surveyed_topic, topic_without_partitions};
+use super::describe::{signed, surveyed_topic, topic_without_partitions};
 use super::existing_topic;
 use super::group::messages::not_negative;
 use crate::call::Call;
@@ -12,10 +12,11 @@ use mq_broker::api::{Error, invalid};
 use mq_broker::config::ConfigEntry;
 use mq_broker::controller::{Reply, Request as MetadataRequest};
 use mq_broker::image::Topic;
-use mq_broker::{BrokerSession, KeyMoves, OffsetSpec, TopicPartition};
+use mq_broker::{BrokerSession, KeyMoves, OffsetSpec, RetentionEffect, TopicPartition, TopicTotals};
 use mq_proto::v1;
 use mq_proto::v1::admin_service_server::AdminService;
 use mq_types::ErrorReason;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Topics in a page if the request does not say.
@@ -82,8 +83,29 @@ async fn list_topics(call: &Call, request: v1::ListTopicsRequest) -> Answer<v1::
     let more = found.len() > page_size;
     found.truncate(page_size);
     let next_page_token = found.last().filter(|_| more).map(|topic| page_key(topic)).unwrap_or_default();
-    let topics = found.into_iter().map(|topic| topic_without_partitions(topic)).collect();
+    let topics = if request.deleted && !found.is_empty() {
+        with_sizes(call, &found).await?
+    } else {
+        found.into_iter().map(|topic| topic_without_partitions(topic)).collect()
+    };
     Ok(v1::ListTopicsResponse { topics, next_page_token })
+}
+
+/// Describes topics in the trash. Names repeat there, and operators tell such topics apart by their contents.
+async fn with_sizes(call: &Call, topics: &[&Arc<Topic>]) -> Answer<Vec<v1::Topic>> {
+    let answers = call.broker.stats().topics(|topic| topic.deleted_at_ms.is_some()).await.map_err(counted)?;
+    let totals: HashMap<_, _> =
+        answers.items.into_iter().filter_map(|(topic, parts)| Some((topic.id, parts?))).collect();
+
+    let described = topics.iter().map(|topic| {
+        let sum = |of: fn(&TopicTotals) -> u64| Some(signed(totals.get(&topic.id)?.iter().map(of).sum()));
+        v1::Topic {
+            size_bytes: sum(|it| it.size_bytes),
+            record_count: sum(|it| it.offset_count),
+            ..topic_without_partitions(topic)
+        }
+    });
+    Ok(described.collect())
 }
 
 async fn add_partitions(call: &Call, request: v1::AddPartitionsRequest) -> Answer<v1::AddPartitionsResponse> {
@@ -148,15 +170,27 @@ async fn describe_configs(
 
 async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<v1::AlterConfigsResponse> {
     let named: Vec<String> = request.set.keys().chain(&request.unset).cloned().collect();
-    let v1::AlterConfigsRequest { scope, name, set, unset, validate_only, allow_deletions } = request;
+    let v1::AlterConfigsRequest { scope, name, set, unset, validate_only, allow_deletions, topic_id: id } =
+        request;
     let is_of_cluster = is_of_cluster(scope, &name)?;
+    let id = topic_id(&id)?;
+    if is_of_cluster && id.is_some() {
+        return Err(invalid("topic_id", "leave it empty with CONFIG_SCOPE_CLUSTER").into());
+    }
+
     let counting = call.broker.deletions();
     let deletions = if is_of_cluster {
         counting.of_defaults(&set, &unset).boxed()
     } else {
         counting.of_topic(&name, &set, &unset).boxed()
     };
-    let deletions = deletions.await.map_err(counted)?.confirm(allow_deletions || validate_only)?;
+    let deletions = deletions.await.map_err(counted)?;
+    // Counting may take seconds, so the id is checked after it.
+    if id.is_some() {
+        call.broker.resolve(&TopicPartition { topic: name.clone(), topic_id: id, partition: 0 })?;
+    }
+    let retention_effects = deletions.retention_effects().into_iter().map(retention_effect).collect();
+    let deletions = deletions.confirm(allow_deletions || validate_only)?;
 
     let mut configs = if is_of_cluster {
         let calls = call.broker.configs_to_alter();
@@ -167,7 +201,15 @@ async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<
         configs(&call.broker, &topic)
     };
     configs.retain(|config| named.contains(&config.key));
-    Ok(v1::AlterConfigsResponse { configs, deletions })
+    Ok(v1::AlterConfigsResponse { configs, deletions, retention_effects })
+}
+
+fn retention_effect(effect: RetentionEffect) -> v1::RetentionEffect {
+    v1::RetentionEffect {
+        partition: effect.partition as i32,
+        record_count: signed(effect.records_count),
+        expired_count: signed(effect.expired_count),
+    }
 }
 
 /// All configs of a topic.

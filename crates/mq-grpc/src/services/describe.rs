@@ -35,6 +35,8 @@ pub(super) fn topic_without_partitions(topic: &Topic) -> v1::Topic {
         configs: topic.configs.clone(),
         partitions: Vec::new(),
         deleted_at: topic.deleted_at_ms.map(from_ms),
+        size_bytes: None,
+        record_count: None,
     }
 }
 

@@ -130,6 +130,7 @@ async fn describe_group(call: &Call, request: v1::DescribeGroupRequest) -> Answe
         Ok(v1::DescribeGroupResponse {
             coordinator_id: call.broker.groups().coordinator_leader(group).await.map_or(0, broker_id),
             summary: Some(messages::summary(&found.group)),
+            offsets_version: found.group.offsets_version,
             members: found.group.members.into_iter().map(messages::member).collect(),
             partitions: found.partitions.into_iter().map(messages::lag).collect(),
         })
@@ -152,17 +153,19 @@ async fn seek_group(call: &Call, request: v1::SeekGroupRequest) -> Answer<v1::Se
     let seek = &groups::Seek { group, offsets, validate_only };
     once_within_budget(call, validate_only, |validate_only| async move {
         let seek = groups::Seek { validate_only, ..seek.clone() };
-        Ok(v1::SeekGroupResponse { changes: changes(call, seek).await?.0 })
+        let groups::Changes { changes, offsets_version, .. } = ask(call, seek).await?;
+        Ok(v1::SeekGroupResponse { changes: with_effects(call, changes).await, offsets_version })
     })
     .await
 }
 
 async fn undo_seek(call: &Call, request: v1::UndoSeekRequest) -> Answer<v1::UndoSeekResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let v1::UndoSeekRequest { ref group, validate_only } = request;
+    let v1::UndoSeekRequest { ref group, validate_only, ref offsets_version } = request;
     once_within_budget(call, validate_only, |validate_only| async move {
-        let undo = groups::Undo { group: group.clone(), validate_only };
-        Ok(v1::UndoSeekResponse { changes: changes(call, undo).await?.0 })
+        let undo =
+            groups::Undo { group: group.clone(), validate_only, offsets_version: offsets_version.clone() };
+        Ok(v1::UndoSeekResponse { changes: with_effects(call, ask(call, undo).await?.changes).await })
     })
     .await
 }
@@ -181,8 +184,11 @@ async fn list_group_history(
         page_size: page_size(request.page_size)? as u32,
     };
     within_budget(call, RESPONSE_ESTIMATE_BYTES, || async move {
-        let (changes, next_page_token) = changes(call, history.clone()).await?;
-        Ok(v1::ListGroupHistoryResponse { changes, next_page_token })
+        let page = ask(call, history.clone()).await?;
+        Ok(v1::ListGroupHistoryResponse {
+            changes: messages::changes(&call.broker.image(), page.changes),
+            next_page_token: page.next.map(|next| next.to_string()).unwrap_or_default(),
+        })
     })
     .await
 }
@@ -203,9 +209,10 @@ async fn remove_member(call: &Call, request: v1::RemoveMemberRequest) -> Answer<
 
 async fn delete_group(call: &Call, request: v1::DeleteGroupRequest) -> Answer<v1::DeleteGroupResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let v1::DeleteGroupRequest { ref group, validate_only } = request;
+    let v1::DeleteGroupRequest { ref group, validate_only, ref offsets_version } = request;
     once_within_budget(call, validate_only, |validate_only| async move {
-        let delete = groups::Delete { group: group.clone(), validate_only };
+        let delete =
+            groups::Delete { group: group.clone(), validate_only, offsets_version: offsets_version.clone() };
         let before = ask(call, delete).await?;
         Ok(v1::DeleteGroupResponse {
             offsets: messages::committed_offsets(&call.broker.image(), before.offsets),
@@ -234,14 +241,11 @@ async fn ask<C: GroupCall>(call: &Call, request: C) -> Answer<C::Reply> {
     call.broker.groups().call(request.into()).await.and_then(C::open).map_err(counted)
 }
 
-/// The changes that a request makes or lists, and the token of their next page.
-async fn changes(
-    call: &Call,
-    request: impl GroupCall<Reply = groups::Changes>,
-) -> Answer<(Vec<v1::OffsetChange>, String)> {
-    let page = ask(call, request).await?;
-    let next_page_token = page.next.map(|next| next.to_string()).unwrap_or_default();
-    Ok((messages::changes(&call.broker.image(), page.changes), next_page_token))
+/// The changes of a seek or an undo, each with the number of records that it skips.
+async fn with_effects(call: &Call, changes: Vec<groups::OffsetChange>) -> Vec<v1::OffsetChange> {
+    let counts = call.broker.groups().skipped_counts(&changes).await;
+    let changes = messages::changes(&call.broker.image(), changes).into_iter().zip(counts);
+    changes.map(|(change, skipped_count)| v1::OffsetChange { skipped_count, ..change }).collect()
 }
 
 async fn find_offset(

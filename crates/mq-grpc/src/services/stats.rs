@@ -19,6 +19,7 @@ use mq_broker::{GroupLags, Lag, Metric, SERIES_PER_CALL_MAX, SeriesName, TopicTo
 use mq_proto::v1;
 use mq_proto::v1::stats_service_server::StatsService;
 use std::collections::HashMap;
+use std::ops::Add;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,12 +34,13 @@ const SPAN_DEFAULT_SECONDS: usize = 3_600;
 const SPAN_MAX_SECONDS: usize = 86_400;
 
 const TOPIC_FIGURES: &[Figure<v1::TopicStats>] = figures! {
-    partition_count: saturating_add, size_bytes: saturating_add, record_count: saturating_add,
-    records_in_per_second: saturating_add, bytes_in_per_second: saturating_add, bytes_out_per_second: saturating_add,
-    group_count: saturating_add, lag_ms: max
+    partition_count: i64::saturating_add, size_bytes: i64::saturating_add, record_count: i64::saturating_add,
+    records_in_per_second: i64::saturating_add, records_in_rate: f64::add,
+    bytes_in_per_second: i64::saturating_add, bytes_out_per_second: i64::saturating_add,
+    group_count: i64::saturating_add, lag_ms: i64::max
 };
 const GROUP_FIGURES: &[Figure<v1::GroupStats>] =
-    figures! { member_count: saturating_add, lag_records: saturating_add, lag_ms: max };
+    figures! { member_count: i64::saturating_add, lag_records: i64::saturating_add, lag_ms: i64::max };
 
 /// Serves StatsService.
 pub(crate) struct Stats;
@@ -61,7 +63,8 @@ async fn list_topic_stats(
         let groups =
             impatient.stats().groups(|_, topics| topics.iter().any(|topic| page.includes(&topic.name)));
         let groups = async { if request.without_groups { None } else { groups.await.ok() } };
-        let (topics, groups) = tokio::join!(call.broker.stats().topics(), groups);
+        let topics = call.broker.stats().topics(|topic| topic.deleted_at_ms.is_none());
+        let (topics, groups) = tokio::join!(topics, groups);
         let mut lags = HashMap::<_, Vec<_>>::new();
         for (topic, lag) in groups.iter().flatten().flat_map(|group| &group.topics) {
             lags.entry(topic.id).or_default().push(*lag);
@@ -83,8 +86,8 @@ async fn list_topic_stats(
 
 fn topic_row(topic: &Topic, parts: Option<&[TopicTotals]>, lags: Option<&[Lag]>) -> v1::TopicStats {
     let sum = |of: fn(&TopicTotals) -> u64| parts.map(|parts| signed(parts.iter().map(of).sum()));
-    let rate =
-        |of: fn(&TopicTotals) -> f64| parts.map(|parts| parts.iter().map(of).sum::<f64>().ceil() as i64);
+    let exact_rate = |of: fn(&TopicTotals) -> f64| parts.map(|parts| parts.iter().map(of).sum::<f64>());
+    let rate = |of| exact_rate(of).map(|rate| rate.ceil() as i64);
     v1::TopicStats {
         topic: topic.name.clone(),
         replication_factor: topic.replication_factor as i32,
@@ -92,6 +95,7 @@ fn topic_row(topic: &Topic, parts: Option<&[TopicTotals]>, lags: Option<&[Lag]>)
         size_bytes: sum(|it| it.size_bytes),
         record_count: sum(|it| it.offset_count),
         records_in_per_second: rate(|it| it.records_in_per_second),
+        records_in_rate: exact_rate(|it| it.records_in_per_second),
         bytes_in_per_second: rate(|it| it.bytes_in_per_second),
         bytes_out_per_second: rate(|it| it.bytes_out_per_second),
         group_count: lags.map(|lags| lags.len() as i64),

@@ -105,7 +105,7 @@ async fn a_group_without_members_has_a_lag_and_offsets_outside_the_log_are_shown
         lags.iter().map(|lag| (lag.committed_offset, lag.lag_records, lag.lag_ms.signum(), lag.out_of_range));
     assert_eq!(
         Vec::from_iter(shown),
-        [(1, 2, 1, true), (2, 1, 1, false), (3, 0, 0, false), (4, -1, -1, true), (-1, 3, 1, false)]
+        [(1, 1, 1, true), (2, 1, 1, false), (3, 0, 0, false), (4, -1, -1, true), (-1, 3, 1, false)]
     );
     assert_eq!(
         explain(&running).await,
@@ -118,6 +118,93 @@ async fn a_group_without_members_has_a_lag_and_offsets_outside_the_log_are_shown
     running.delete("t").await;
     running.create("t", 5).await;
     assert_eq!(committed(&running).await, [0; 0], "a topic that is created again has no offsets");
+    running.stop().await;
+}
+
+async fn seek_to(running: &Connected, offset: i64, validate_only: bool) -> v1::SeekGroupResponse {
+    let target = v1::PartitionOffsetSpec {
+        topic_partition: Some(partition_of("t", 0)),
+        spec: Some(at_offset(offset)),
+    };
+    let request = v1::SeekGroupRequest { group: "g".into(), partitions: vec![target], validate_only };
+    retried(async || groups(running).seek_group(request.clone()).await)
+        .await
+        .expect("the offset is in the log")
+}
+
+#[tokio::test]
+async fn an_undo_and_a_deletion_apply_only_to_the_version_of_the_offsets_that_they_name() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["a", "b", "c"]).await;
+    let undo = async |version: &str| {
+        let request =
+            v1::UndoSeekRequest { group: "g".into(), offsets_version: version.into(), validate_only: false };
+        groups(&running).undo_seek(request).await.map(drop)
+    };
+    let delete = async |version: &str| {
+        let request = v1::DeleteGroupRequest {
+            group: "g".into(),
+            offsets_version: version.into(),
+            validate_only: false,
+        };
+        groups(&running).delete_group(request).await.map(drop)
+    };
+    let assert_refused = async |version: &str| {
+        for refusal in [undo(version).await.unwrap_err(), delete(version).await.unwrap_err()] {
+            assert!(refusal.message().contains("have changed since they were shown"), "{refusal}");
+        }
+    };
+    let version = async || describe(&running).await.unwrap().offsets_version;
+
+    let first = seek_to(&running, 1, false).await.offsets_version;
+    assert_eq!(version().await, first);
+    let second = seek_to(&running, 2, false).await.offsets_version;
+    assert_refused(&first).await;
+    commit(&running, commit_of("g", 0, 3)).await.unwrap();
+    assert_refused(&second).await;
+    assert_eq!(committed(&running).await, [3]);
+
+    let third = version().await;
+    undo(&third).await.unwrap();
+    assert_refused(&third).await;
+    assert_eq!(committed(&running).await, [1]);
+
+    delete(&version().await).await.unwrap();
+    seek_to(&running, 2, false).await;
+    assert_refused(&first).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_seek_counts_the_stored_records_that_it_skips_and_is_no_sign_of_a_consumer() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["a", "b", "c", "d", "e"]).await;
+    running.delete_records("t", 1).await;
+    let finding = async || {
+        let request = v1::ExplainRequest { subject: Some(v1::explain_request::Subject::Group("g".into())) };
+        running.cluster().explain(request).await.unwrap().into_inner().findings.pop().unwrap().message
+    };
+
+    assert_eq!(seek_to(&running, 5, false).await.changes[0].skipped_count, Some(4), "nothing was committed");
+    assert!(finding().await.starts_with("no consumer is running"));
+    assert_eq!(seek_to(&running, 3, true).await.changes[0].skipped_count, Some(-2));
+    let undo = v1::UndoSeekRequest { group: "g".into(), validate_only: true, ..Default::default() };
+    assert_eq!(
+        groups(&running).undo_seek(undo).await.unwrap().into_inner().changes[0].skipped_count,
+        Some(-4)
+    );
+
+    eventually(async || {
+        commit(&running, commit_of("g", 0, 0)).await.unwrap();
+        require(
+            finding().await.starts_with("a client commits offsets"),
+            "the commit has the time of the seek",
+        )
+    })
+    .await;
+    assert_eq!(seek_to(&running, 5, true).await.changes[0].skipped_count, Some(4), "offset 0 is trimmed");
     running.stop().await;
 }
 

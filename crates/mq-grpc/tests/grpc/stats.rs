@@ -115,10 +115,15 @@ async fn totals_are_of_all_pages_and_only_of_what_the_user_may_describe() {
     );
     assert_eq!(list::<v1::ListQueueStatsResponse>(&running, "u", "Queue", by("")).await.total_count, 0);
     assert!(!history(&running, "u", Metric::BytesIn, ("eu-a", ""), 0).await.is_empty());
+    running.create_user("v", &[]).await;
+    running.allow("v", &["describe topic:eu-a", "describe group:hidden"]).await;
+    assert!(!history(&running, "v", Metric::LagRecords, ("", "hidden"), 0).await.is_empty());
     for (metric, subject) in [
         (Metric::BytesIn, ("", "")),
         (Metric::BytesIn, ("secret", "")),
         (Metric::LagSeconds, ("", "hidden")),
+        (Metric::LagSeconds, ("", "g")),
+        (Metric::LagRecords, ("", "g")),
         (Metric::DeadRecords, ("secret", "g")),
     ] {
         assert!(history(&running, "u", metric, subject, 0).await.is_empty(), "{subject:?}");

@@ -167,7 +167,8 @@ pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) 
 /// A queue that only has the group's name stays: its workers come by other protocols, and would lose their records.
 /// The coordinator's part goes last, because it tells which queues are the group's.
 async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<()> {
-    let at_coordinator = |validate_only| call.group(Delete { group: group.to_owned(), validate_only });
+    let at_coordinator =
+        |validate_only| call.group(Delete { group: group.to_owned(), validate_only, ..Delete::default() });
     if !queues.is_empty() {
         let found = at_coordinator(true).await?;
         let is_own = |queue: &&ResolvedQueue| {

@@ -22,6 +22,10 @@ pub const GROUP_POSITIONS: Feature = Feature { name: "keeping records for groups
 /// A rebalance timeout of more than an hour, which an older coordinator refuses in a heartbeat.
 pub const LONG_REBALANCES: Feature = Feature { name: "a rebalance of over an hour", level: Level::SIXTEENTH };
 
+/// The version of a group's offsets in an undo or a deletion, which an older coordinator would ignore.
+pub const OFFSETS_VERSIONS: Feature =
+    Feature { name: "checking the version of a group's offsets", level: Level::SIXTEENTH };
+
 impl Request {
     /// The group or transactional id whose coordinator answers the request; `None`: the sender chooses the coordinator.
     pub fn group(&self) -> Option<&str> {
@@ -43,6 +47,16 @@ impl Request {
             | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
             Request::Transaction(asked) => (!asked.has_no_name()).then_some(&asked.name),
             Request::List(_) | Request::LowestPositions(_) => None,
+        }
+    }
+
+    /// The version that the group's offsets must have; `None`: any.
+    pub fn offsets_version(&self) -> Option<&str> {
+        match self {
+            Request::Undo(Undo { offsets_version, .. }) | Request::Delete(Delete { offsets_version, .. }) => {
+                Some(offsets_version.as_str()).filter(|version| !version.is_empty())
+            }
+            _ => None,
         }
     }
 

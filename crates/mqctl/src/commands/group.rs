@@ -108,11 +108,18 @@ pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Re
 }
 
 pub(super) fn changes_text(changes: &[OffsetChange]) -> String {
+    let has_effects = changes.iter().any(|change| change.skipped_count.is_some());
     Table::of(changes)
         .column("TOPIC", |change| &change.topic)
         .column("PARTITION", |change| change.partition)
         .column("FROM", |change| or_dash(change.from_offset))
         .column("TO", |change| or_dash(change.to_offset))
+        .column_if(has_effects, "EFFECT", |change| match change.skipped_count {
+            None => "unknown".to_owned(),
+            Some(0) => "none".to_owned(),
+            Some(count @ 1..) => format!("skips {count}"),
+            Some(count) => format!("rereads {}", count.unsigned_abs()),
+        })
         .text()
 }
 

@@ -94,11 +94,42 @@ async fn targets(
 }
 
 /// `group undo`.
-pub(super) async fn undo(session: &Session, args: GroupChange) -> anyhow::Result<()> {
-    let request = v1::UndoSeekRequest { group: args.group.clone(), validate_only: args.dry_run };
+pub(super) async fn undo(
+    session: &Session,
+    args: GroupChange,
+    if_version: Option<String>,
+) -> anyhow::Result<()> {
+    let offsets_version = match if_version {
+        Some(version) => version,
+        None if args.dry_run => present_version(session, &args.group).await?,
+        None => String::new(),
+    };
+    let request = v1::UndoSeekRequest {
+        group: args.group.clone(),
+        validate_only: args.dry_run,
+        offsets_version: offsets_version.clone(),
+    };
     let changes = call(session, &args.group, session.client.undo_seek(request)).await?;
     let done = format!("moved {} back", counted(moved_count(&changes), "offset"));
-    report(session, args.dry_run, changes, &done)
+    report(session, args.dry_run, changes, &done)?;
+    if args.dry_run && !offsets_version.is_empty() {
+        session.say(&format!(
+            "to make exactly this change, replace --dry-run with --if-version {offsets_version}"
+        ));
+    }
+    Ok(())
+}
+
+/// The version of a group's offsets, which makes a later change fail if they have moved. It is empty for an unknown group,
+/// which may still have staged offsets to delete.
+async fn present_version(session: &Session, group: &str) -> anyhow::Result<String> {
+    call(session, group, async {
+        match session.client.describe_group(group).await {
+            Err(error) if error.reason() == ErrorReason::UnknownGroup => Ok(String::new()),
+            described => described.map(|described| described.offsets_version),
+        }
+    })
+    .await
 }
 
 /// `group remove-member`.
@@ -119,7 +150,13 @@ pub(super) async fn remove_member(
 /// `group delete`. It prints the offsets that are lost, so that they can be set again.
 pub(super) async fn delete(session: &Session, change: GroupChange, yes: bool) -> anyhow::Result<()> {
     let GroupChange { group, dry_run, .. } = change;
-    let request = |validate_only| v1::DeleteGroupRequest { group: group.clone(), validate_only };
+    let is_asked = !yes && !dry_run;
+    let version = if is_asked { present_version(session, &group).await? } else { String::new() };
+    let request = |validate_only| v1::DeleteGroupRequest {
+        group: group.clone(),
+        validate_only,
+        offsets_version: version.clone(),
+    };
     let delete = |validate_only| call(session, &group, session.client.delete_group(request(validate_only)));
     let mut lost = delete(true).await?;
     if !dry_run {

@@ -172,7 +172,7 @@ async fn group(session: &Session, command: Group) -> anyhow::Result<()> {
         Group::Describe(args) => group::describe(session, &args.group).await,
         Group::History(args) => group::history(session, args).await,
         Group::Seek(args) => group_change::seek(session, args).await,
-        Group::Undo(args) => group_change::undo(session, args).await,
+        Group::Undo { change, if_version } => group_change::undo(session, change, if_version).await,
         Group::RemoveMember { change, member } => group_change::remove_member(session, change, member).await,
         Group::Delete { change, yes } => group_change::delete(session, change, yes).await,
     }

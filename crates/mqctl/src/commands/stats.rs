@@ -41,7 +41,7 @@ async fn topics(session: &Session, args: Page) -> anyhow::Result<()> {
             .column("PARTITIONS", |it| or_dash(it.partition_count))
             .column("SIZE", |it| or_dash(it.size_bytes.map(size)))
             .column("RECORDS", |it| or_dash(it.record_count))
-            .column("RECORDS/S", |it| or_dash(it.records_in_per_second))
+            .column("RECORDS/S", |it| or_dash(it.records_in_rate.map(rate_text)))
             .column("IN/S", |it| or_dash(it.bytes_in_per_second.map(size)))
             .column("OUT/S", |it| or_dash(it.bytes_out_per_second.map(size)))
             .column("GROUPS", |it| or_dash(it.group_count))
@@ -134,6 +134,12 @@ fn list<Message: Default, Row: From<Message>>(
         total: total.unwrap_or_default().into(),
         unanswered: converted(unanswered),
     }
+}
+
+/// A low rate keeps a decimal, so that it reads neither as 0 nor as 1.
+fn rate_text(per_second: f64) -> String {
+    let decimals = usize::from(per_second > 0.0 && per_second < 10.0);
+    format!("{per_second:.decimals$}")
 }
 
 /// The row of the totals has no name.

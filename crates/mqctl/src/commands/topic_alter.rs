@@ -23,6 +23,7 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<(
             unset,
             validate_only: dry_run,
             allow_deletions: false,
+            topic_id: topic.topic_id.clone(),
         };
         match alter_configs(session, request, yes).await? {
             Ok(altered) => configs = altered,

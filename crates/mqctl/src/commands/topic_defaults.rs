@@ -16,7 +16,7 @@ pub(super) async fn run(session: &Session, args: TopicDefaults) -> anyhow::Resul
     } else {
         let set = set.into_iter().collect();
         let request =
-            AlterConfigsRequest { scope, name, set, unset, validate_only: dry_run, allow_deletions: false };
+            AlterConfigsRequest { scope, name, set, unset, validate_only: dry_run, ..Default::default() };
         let changed = alter_configs(session, request, yes).await??;
         let verb = if dry_run { "would change" } else { "changed" };
         session.say(&format!("{verb} the default of {}", keys.join(", ")));

@@ -3,7 +3,13 @@
 use anyhow::{anyhow, bail};
 use mq_client::v1::{DeleteTopicRequest, ListTopicsRequest, RestoreTopicRequest, Topic};
 
-use crate::{cli::TrashPurge, json, session::Session, table::Table};
+use super::change::size;
+use crate::{
+    cli::TrashPurge,
+    json,
+    session::Session,
+    table::{Table, or_dash},
+};
 
 /// `topic trash list`.
 pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
@@ -14,6 +20,8 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
             .column("TOPIC", |topic| &topic.name)
             .column("ID", |topic| &topic.topic_id)
             .column("PARTITIONS", |topic| topic.partition_count)
+            .column("RECORDS", |topic| or_dash(topic.record_count))
+            .column("SIZE", |topic| or_dash(topic.size_bytes.map(size)))
             .column("DELETED", |topic| to_the_second(topic.deleted_at_ms.unwrap_or(0)))
             .text()
     })

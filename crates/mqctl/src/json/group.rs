@@ -41,6 +41,7 @@ from_message! { group: v1::DescribeGroupResponse =>
         pub coordinator_id: Option<i32> = Some(group.coordinator_id).filter(|id| *id > 0),
         /// The sum of all partitions; null if that of one is unknown.
         pub lag_records: Option<i64> = group.partitions.iter().map(|lag| known(lag.lag_records)).sum(),
+        pub offsets_version: Option<String> = unless_empty(&group.offsets_version),
         pub members: Vec<Member> = converted(group.members),
         pub partitions: Vec<Lag> = converted(group.partitions),
     }
@@ -95,6 +96,9 @@ from_message! { change: v1::OffsetChange =>
         pub partition: i32 = change.topic_partition.unwrap_or_default().partition,
         pub from_offset: Option<i64> = known(change.from_offset),
         pub to_offset: Option<i64> = known(change.to_offset),
+        /// Only for a seek or an undo. Negative: so many records are read again.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub skipped_count: Option<i64>,
     }
 }
 

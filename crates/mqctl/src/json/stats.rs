@@ -24,6 +24,7 @@ from_message! { stats: v1::TopicStats =>
         pub size_bytes: Option<i64>,
         pub record_count: Option<i64>,
         pub records_in_per_second: Option<i64>,
+        pub records_in_rate: Option<f64>,
         pub bytes_in_per_second: Option<i64>,
         pub bytes_out_per_second: Option<i64>,
         pub group_count: Option<i64>,

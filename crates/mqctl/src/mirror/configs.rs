@@ -85,9 +85,8 @@ pub(super) fn alteration(
         scope: v1::ConfigScope::Topic.into(),
         name: topic.to_owned(),
         set: BTreeMap::from([(key.to_owned(), value.to_owned())]),
-        unset: Vec::new(),
         validate_only,
-        allow_deletions: false,
+        ..Default::default()
     }
 }
 

@@ -35,12 +35,12 @@ async fn seeks_are_shown_first_made_listed_and_taken_back() {
         "mqctl: there is no group \"biling\" (UNKNOWN_GROUP); did you mean \"billing\"?"
     );
     for (command, expected) in [
-        ("seek billing --to latest --dry-run", "t 0 0 4, t 1 0 2"),
-        ("seek billing --by 3", "t 0 0 3, t 1 0 2"),
-        ("seek billing --to @-1h --dry-run", "t 0 3 0, t 1 2 0"),
-        ("seek billing --by -1 -t t -p 1", "t 1 2 1"),
-        ("undo billing --dry-run", "t 1 1 2"),
-        ("undo billing", "t 1 1 2"),
+        ("seek billing --to latest --dry-run", "t 0 0 4 skips 4, t 1 0 2 skips 2"),
+        ("seek billing --by 3", "t 0 0 3 skips 3, t 1 0 2 skips 2"),
+        ("seek billing --to @-1h --dry-run", "t 0 3 0 rereads 3, t 1 2 0 rereads 2"),
+        ("seek billing --by -1 -t t -p 1", "t 1 2 1 rereads 1"),
+        ("undo billing --dry-run", "t 1 1 2 skips 1"),
+        ("undo billing", "t 1 1 2 skips 1"),
         ("list", "billing empty 0"),
     ] {
         assert_eq!(table(&mqctl, &format!("group {command}")).await, expected, "{command}");
@@ -70,8 +70,23 @@ async fn seeks_are_shown_first_made_listed_and_taken_back() {
     );
     assert_eq!(
         mqctl.json("group seek billing --to earliest --out-of-range").await,
-        json!({"dry_run": false, "changes": [{"topic": "t", "partition": 0, "from_offset": 3, "to_offset": 4}]})
+        json!({"dry_run": false, "changes": [{"topic": "t", "partition": 0, "from_offset": 3, "to_offset": 4, "skipped_count": 0}]})
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_with_the_version_of_its_dry_run_is_refused_after_another_seek() {
+    let (mqctl, _broker) = broker_after(&PREPARED).await;
+    let exact_undo = async || {
+        let said = mqctl.says("group undo billing --dry-run").await;
+        format!("group undo billing --if-version {}", said.rsplit(' ').next().unwrap())
+    };
+    mqctl.ok("group seek billing --to 1").await;
+    let outdated = exact_undo().await;
+    mqctl.ok("group seek billing --to 2").await;
+
+    assert!(mqctl.fails(1, &outdated).await.contains("have changed since they were shown"));
+    assert_eq!(table(&mqctl, &exact_undo().await).await, "t 0 2 1 rereads 1, t 1 2 1 rereads 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

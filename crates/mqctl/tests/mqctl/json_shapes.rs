@@ -28,7 +28,7 @@ fn topic() -> v1::Topic {
                 keeps_up: false,
             }],
         }],
-        deleted_at: None,
+        ..Default::default()
     }
 }
 

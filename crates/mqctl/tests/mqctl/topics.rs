@@ -164,7 +164,7 @@ async fn a_deleted_topic_comes_back_from_the_trash_or_is_purged() {
         "mqctl: t is not in the trash; mqctl topic trash list shows what is"
     );
     mqctl.ok("topic delete u --purge --yes").await;
-    assert_eq!(mqctl.ok("topic trash list").await, "TOPIC  ID  PARTITIONS  DELETED\n");
+    assert_eq!(mqctl.ok("topic trash list").await, "TOPIC  ID  PARTITIONS  RECORDS  SIZE  DELETED\n");
 }
 
 #[tokio::test]
@@ -172,7 +172,13 @@ async fn deleted_topics_of_one_name_are_told_apart_by_their_ids() {
     let (mqctl, _broker) = broker_after(&["topic create t"]).await;
     let first = &listed(&mqctl, "topic delete t -y", "topic_id").await[0];
     mqctl.ok("topic create t").await;
+    mqctl.ok("produce t kept").await;
     let second = &listed(&mqctl, "topic delete t -y", "topic_id").await[0];
+    let trash = mqctl.json("topic trash list").await;
+    assert_eq!(trash.as_array().unwrap().len(), 2);
+    for topic in trash.as_array().unwrap() {
+        assert_eq!(topic["record_count"], i64::from(topic["topic_id"] == **second), "{topic}");
+    }
     let said = mqctl.fails(1, "topic trash purge t -y").await;
     assert!(said.starts_with("mqctl: 2 topics in the trash were named t: say which by its id"), "{said}");
     assert!(said.contains(first) && said.contains(second), "{said}");

@@ -34,6 +34,8 @@ struct Measurement {
     omitted_count: u64,
     /// The coordinators of which `groups` has every group.
     complete: BTreeSet<QuorumId>,
+    /// False before the first measurement, and while a coordinator on this broker has no leader to measure its groups.
+    are_coordinators_led: bool,
 }
 
 /// A gauge's name, its help text, and its value for a group's partitions of one topic; `None`: unknown.
@@ -61,6 +63,13 @@ impl GroupMetrics {
     /// Each measured group with its lag.
     pub(crate) fn lags(&self) -> Vec<(String, Lag)> {
         self.0.load().groups.iter().map(|it| (it.group.name.clone(), Lag::of(&it.partitions))).collect()
+    }
+
+    /// True if the lag of some group is unknown, so that the sum of [`GroupMetrics::lags`] is not the whole.
+    pub(crate) fn has_unknown_lag(&self) -> bool {
+        let measurement = self.0.load();
+        let mut partitions = measurement.groups.iter().flat_map(|group| &group.partitions);
+        !measurement.are_coordinators_led || partitions.any(|lag| lag.lag_ms.is_none())
     }
 
     /// Tells of a group that was measured earlier whether it is known to be deleted by now.
@@ -145,6 +154,9 @@ async fn measure_led_groups(surveyor: &Surveyor, session: &Session) -> Measureme
     let image = surveyor.node.images.current();
     let series_max = surveyor.node.limits.metrics_group_series_max;
     let mut found = Measurement { complete: image.coordinators().collect(), ..Measurement::default() };
+    let mut own_replicas = image.coordinators().filter_map(|quorum| surveyor.node.views.view(quorum));
+    found.are_coordinators_led = own_replicas.all(|view| view.leader.is_some());
+
     let mut batch = Vec::new();
     let mut batch_partitions_count = 0;
     for quorum in found.complete.clone() {

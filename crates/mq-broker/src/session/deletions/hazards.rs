@@ -1,5 +1,6 @@
 //! Finds the changes of configs that can delete records which would otherwise be kept.
 
+use super::retention::Limit;
 use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::Topic;
 use std::collections::BTreeMap;
@@ -15,8 +16,8 @@ pub(super) struct Hazard<Records> {
 /// The records of a topic that a change puts at risk.
 #[derive(Clone, Copy)]
 pub(super) enum TopicRecords {
-    /// All stored records. Records above the age limit, if there is one, are deleted at once.
-    Stored { age_ms_max: Option<i64>, spares_unsettled: bool },
+    /// All stored records. Some may lie beyond a new limit already.
+    Stored { limit: Option<Limit>, spares_unsettled: bool },
     /// The records that every queue has settled.
     Settled,
     /// The records that a queue has not settled.
@@ -56,9 +57,13 @@ pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecord
         !topic.queues.is_empty() && falls(before.unsettled_retention_ms(), after.unsettled_retention_ms());
     let compacts_earlier =
         falls(lag_ms(&before), lag_ms(&after)) || falls(tombstone_ms(&before), tombstone_ms(&after));
-    let stored = TopicRecords::Stored { age_ms_max: None, spares_unsettled: false };
-    let aged =
-        TopicRecords::Stored { age_ms_max: after.retention_ms, spares_unsettled: !after.is_retention_set };
+    let stored = TopicRecords::Stored { limit: None, spares_unsettled: false };
+    let aged = TopicRecords::Stored {
+        limit: after.retention_ms.map(Limit::AgeMs),
+        spares_unsettled: !after.is_retention_set,
+    };
+    let sized =
+        TopicRecords::Stored { limit: after.retention_bytes.map(Limit::SizeBytes), spares_unsettled: false };
     select([
         (is_shorter, "a shorter retention time", aged),
         (
@@ -66,7 +71,7 @@ pub(super) fn of_topic(topic: &Topic, changed: &Topic) -> Vec<Hazard<TopicRecord
             "a retention time that also applies to queues",
             TopicRecords::Unsettled,
         ),
-        (falls(before.retention_bytes, after.retention_bytes), "a smaller retention size", stored),
+        (falls(before.retention_bytes, after.retention_bytes), "a smaller retention size", sized),
         (compacts_earlier, "new or earlier compaction", stored),
         (after.deletes_acked && !before.deletes_acked, "cleanup.policy=acked", TopicRecords::Settled),
     ])

@@ -7,11 +7,11 @@ use mq_model::groups::{Changes, Delete, Heartbeat, History, List, Reply, Request
 use mq_types::ErrorReason;
 
 pub(super) fn undo(validate_only: bool) -> Request {
-    Request::Undo(Undo { group: "g".to_owned(), validate_only })
+    Request::Undo(Undo { group: "g".to_owned(), validate_only, ..Default::default() })
 }
 
 pub(super) fn delete(validate_only: bool) -> Request {
-    Request::Delete(Delete { group: "g".to_owned(), validate_only })
+    Request::Delete(Delete { group: "g".to_owned(), validate_only, ..Default::default() })
 }
 
 pub(super) fn history(before: Option<u64>, page_size: u32) -> Request {
@@ -21,7 +21,7 @@ pub(super) fn history(before: Option<u64>, page_size: u32) -> Request {
 impl Groups {
     /// Each change as "from>to" with its member, and where the next page begins.
     pub(super) fn changes(&mut self, request: Request) -> (Vec<String>, Option<u64>) {
-        let Reply::Changes(Changes { changes, next }) = self.ok(request) else { panic!("no changes") };
+        let Reply::Changes(Changes { changes, next, .. }) = self.ok(request) else { panic!("no changes") };
         let show = |offset: Option<u64>| offset.map_or(String::new(), |offset| offset.to_string());
         (
             changes

@@ -67,7 +67,7 @@ fn a_warning_names_the_user_until_groups_are_deleted_and_refusals_are_logged_onc
     let warnings = groups.warnings();
     assert!(warnings[0].contains("of 150000 bytes, and no user holds more than \"eve\""), "{warnings:?}");
     for at in 0..count {
-        groups.ok(Request::Delete(Delete { group: format!("eve-{at:0200}"), validate_only: false }));
+        groups.ok(Request::Delete(Delete { group: format!("eve-{at:0200}"), ..Default::default() }));
     }
     groups.pass(2_000);
     assert!(groups.warnings().is_empty());

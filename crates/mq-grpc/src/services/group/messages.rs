@@ -85,6 +85,7 @@ pub(super) fn changes(image: &Image, changes: Vec<groups::OffsetChange>) -> Vec<
         member_id: change.member,
         committed_at: Some(from_ms(change.changed_at_ms)),
         seek: change.is_seek,
+        skipped_count: None,
     };
     changes.into_iter().map(change).collect()
 }

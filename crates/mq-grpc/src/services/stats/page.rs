@@ -4,20 +4,50 @@ use crate::services::admin::page_size;
 use crate::services::group::messages::not_negative;
 use mq_broker::api::{Error, invalid};
 use mq_proto::v1;
+use std::cmp::Ordering;
 
 /// The longest text that names are searched for, in bytes.
 const NEEDLE_BYTES_MAX: usize = 1_024;
 
-/// A column with a number: its name, its place in a row, and how two values make their total.
-pub(super) type Figure<Row> = (&'static str, fn(&mut Row) -> &mut Option<i64>, fn(i64, i64) -> i64);
+/// A column with a number.
+pub(super) struct Figure<Row> {
+    pub(super) name: &'static str,
+    /// The value by which rows are sorted.
+    pub(super) rank: fn(&Row) -> Option<f64>,
+    /// Sets this figure in the row of the totals. It is unknown if it is in any row.
+    pub(super) set_total: fn(&mut Row, &mut dyn Iterator<Item = &Row>),
+}
 
-/// The figures of a row, each as `field: total`, where the total is a function of `i64`.
+/// The figures of a row, each as `field: total`, where the total is a function that combines two values.
 macro_rules! figures {
-    ($($field:ident: $total:ident),+) => {
-        &[$((stringify!($field), |row| &mut row.$field, i64::$total)),+]
+    ($($field:ident: $total:path),+) => {
+        &[$($crate::services::stats::page::Figure {
+            name: stringify!($field),
+            rank: |row| row.$field.map($crate::services::stats::page::Rank::rank),
+            set_total: |total, rows| {
+                total.$field = rows.map(|row| row.$field).try_fold(Default::default(), |sum, value| Some($total(sum, value?)));
+            },
+        }),+]
     };
 }
 pub(super) use figures;
+
+/// Lets counts and rates be sorted in the same way.
+pub(super) trait Rank {
+    fn rank(self) -> f64;
+}
+
+impl Rank for i64 {
+    fn rank(self) -> f64 {
+        self as f64
+    }
+}
+
+impl Rank for f64 {
+    fn rank(self) -> f64 {
+        self
+    }
+}
 
 /// The page that a client wants.
 pub(super) struct Page<Row: 'static> {
@@ -36,9 +66,9 @@ impl<Row: Default> Page<Row> {
         figures: &'static [Figure<Row>],
     ) -> Result<Page<Row>, Error> {
         let page = page.unwrap_or_default();
-        let sorted_by = figures.iter().find(|(name, ..)| *name == page.sort_by);
+        let sorted_by = figures.iter().find(|figure| figure.name == page.sort_by);
         if sorted_by.is_none() && !["", "name"].contains(&page.sort_by.as_str()) {
-            let names = Vec::from_iter(figures.iter().map(|(name, ..)| *name)).join(", ");
+            let names = Vec::from_iter(figures.iter().map(|figure| figure.name)).join(", ");
             return Err(invalid("sort_by", format!("expected one of name, {names}")));
         }
         if page.name_contains.len() > NEEDLE_BYTES_MAX {
@@ -60,17 +90,17 @@ impl<Row: Default> Page<Row> {
 
     /// Takes all rows with their names. Returns those of the page, how many there are on all pages, and their total.
     pub(super) fn cut(&self, rows: impl Iterator<Item = (String, Row)>) -> (Vec<Row>, i32, Option<Row>) {
-        let mut rows = Vec::from_iter(rows.filter(|(name, _)| self.includes(name)).map(|(name, mut row)| {
-            let figure = self.sorted_by.and_then(|(_, field, _)| *field(&mut row));
+        let mut rows = Vec::from_iter(rows.filter(|(name, _)| self.includes(name)).map(|(name, row)| {
+            let figure = self.sorted_by.and_then(|figure| (figure.rank)(&row));
             ((figure.is_none(), figure.map(|it| if self.is_descending { -it } else { it }), name), row)
         }));
-        rows.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        rows.sort_unstable_by(|(one, _), (other, _)| one.partial_cmp(other).unwrap_or(Ordering::Equal));
         if self.is_descending && self.sorted_by.is_none() {
             rows.reverse();
         }
         let mut total = Row::default();
-        for (_, field, add) in self.figures {
-            *field(&mut total) = rows.iter_mut().try_fold(0, |sum, (_, row)| Some(add(sum, (*field(row))?)));
+        for figure in self.figures {
+            (figure.set_total)(&mut total, &mut rows.iter().map(|(_, row)| row));
         }
         let count = rows.len() as i32;
         (

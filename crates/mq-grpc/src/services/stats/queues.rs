@@ -11,18 +11,22 @@ use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::{Flow, QueueFigures, QueueTotals};
 use mq_proto::v1;
 use std::collections::HashMap;
+use std::ops::Add;
 
-const FIGURES: &[Figure<v1::QueueStats>] = &[
-    ("ready_count", |row| &mut row.ready_count, i64::saturating_add),
-    ("locked_count", |row| &mut row.locked_count, i64::saturating_add),
-    ("parked_count", |row| &mut row.parked_count, i64::saturating_add),
-    ("dead_count", |row| &mut row.dead_count, i64::saturating_add),
-    ("oldest_age_ms", |row| &mut row.oldest_age_ms, i64::max),
-    ("consumer_count", |row| &mut row.consumer_count, i64::saturating_add),
-    ("records_in_per_second", |row| &mut row.records_in_per_second, i64::saturating_add),
-    ("delivered_per_second", |row| &mut row.delivered_per_second, i64::saturating_add),
-    ("accepted_per_second", |row| &mut row.accepted_per_second, i64::saturating_add),
-];
+const FIGURES: &[Figure<v1::QueueStats>] = super::page::figures! {
+    ready_count: i64::saturating_add,
+    locked_count: i64::saturating_add,
+    parked_count: i64::saturating_add,
+    dead_count: i64::saturating_add,
+    oldest_age_ms: i64::max,
+    consumer_count: i64::saturating_add,
+    records_in_per_second: i64::saturating_add,
+    delivered_per_second: i64::saturating_add,
+    accepted_per_second: i64::saturating_add,
+    records_in_rate: f64::add,
+    delivered_rate: f64::add,
+    accepted_rate: f64::add
+};
 
 pub(super) async fn list_queue_stats(
     call: &Call,
@@ -95,6 +99,9 @@ fn figures(parts: &[QueueTotals]) -> v1::QueueStats {
         records_in_per_second: rate(traffic.appended),
         delivered_per_second: rate(traffic.delivered),
         accepted_per_second: rate(traffic.accepted),
+        records_in_rate: Some(traffic.appended.per_second),
+        delivered_rate: Some(traffic.delivered.per_second),
+        accepted_rate: Some(traffic.accepted.per_second),
         ..Default::default()
     }
 }

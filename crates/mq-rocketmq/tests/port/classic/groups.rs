@@ -104,7 +104,7 @@ async fn lag_seek_and_undo_work_as_for_any_group() {
     let seek = Request::Seek(Seek { group: "g".to_owned(), offsets, validate_only: false });
     assert_eq!(operator.groups().call(seek.clone()).await.unwrap_err().reason(), ErrorReason::GroupNotEmpty);
     client.ok(client.about_queue(35)).await;
-    let undo = Request::Undo(Undo { group: "g".to_owned(), validate_only: false });
+    let undo = Request::Undo(Undo { group: "g".to_owned(), ..Undo::default() });
     for (request, offset) in [(seek, "1"), (undo, "2")] {
         operator.groups().call(request).await.unwrap();
         assert_eq!(field(&client.ok(client.about_queue(14)).await, "offset"), offset);
