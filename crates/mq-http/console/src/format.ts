@@ -6,6 +6,7 @@ type Figure = number | bigint | undefined;
 
 const whole = new Intl.NumberFormat("en-US");
 const short = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+const decimal = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 2 });
 
 function ifKnown(format: (value: number | bigint) => string): (value: Figure) => string {
   return (value) => (value === undefined || value < 0 ? "unknown" : format(value));
@@ -17,6 +18,8 @@ function rounded(value: number): number {
 
 export const count = ifKnown((value) => whole.format(value));
 export const compact = ifKnown((value) => short.format(value));
+/** A number per second, without its unit. A low rate keeps two digits, so that it reads neither as 0 nor as 1. */
+export const rate = ifKnown((value) => (value < 10 ? decimal.format(value) : whole.format(Math.round(Number(value)))));
 /** Without separators, so that it can be copied. */
 export const offset = ifKnown(String);
 

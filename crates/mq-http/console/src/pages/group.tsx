@@ -4,7 +4,13 @@ import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
 import { ago, count, counted, duration, offset, time } from "../format";
-import type { GroupLag, GroupMember, OffsetChange } from "../gen/mq/v1/group_service_pb";
+import type {
+  CommittedOffset,
+  GroupLag,
+  GroupMember,
+  OffsetChange,
+  SeekGroupResponse,
+} from "../gen/mq/v1/group_service_pb";
 import { usePoll } from "../poll";
 import { POSITIONS, parsePosition, positionWord } from "../position";
 import { go, href } from "../router";
@@ -12,6 +18,7 @@ import { Action, propose } from "../ui/change";
 import { Findings } from "../ui/findings";
 import { Badge, Card, Page, Tabs, Tiles } from "../ui/layout";
 import { Plots, SpanChoice } from "../ui/plots";
+import { asPreviewed } from "../ui/previewed";
 import { Empty, Loaded, Notice } from "../ui/states";
 import { type Column, PagedTable, Table } from "../ui/table";
 import { GroupBadge, Lag } from "./groups";
@@ -29,9 +36,14 @@ const CHANGE_COLUMNS: Column<OffsetChange>[] = [
   { title: "To", style: "number", cell: (it) => committed(it.toOffset) },
 ];
 
-function effect({ fromOffset: from, toOffset: to }: OffsetChange): VNode | string {
-  if (from < 0n || to < 0n || from === to) return "–";
-  return to < from ? `rereads ${count(from - to)}` : <span class="notable">skips {count(to - from)}</span>;
+function effect({ skippedCount }: OffsetChange): VNode | string {
+  if (skippedCount === undefined) return <span class="notable">unknown</span>;
+  if (skippedCount === 0n) return "–";
+  return skippedCount < 0n ? (
+    `rereads ${count(-skippedCount)}`
+  ) : (
+    <span class="notable">skips {count(skippedCount)}</span>
+  );
 }
 
 function preview({ changes }: { changes: OffsetChange[] }): VNode {
@@ -43,13 +55,14 @@ function preview({ changes }: { changes: OffsetChange[] }): VNode {
 }
 
 function seek(group: string, lags: GroupLag[]): void {
+  let versionAfter: string | undefined;
   const known = lags.flatMap((lag) => lag.topicPartition ?? []);
-  propose({
+  propose<"to" | "topic" | "partition", SeekGroupResponse>({
     title: `Seek ${group}`,
     action: "Seek",
     text: "The group resumes from that position. Its members must be stopped first.",
     fields: {
-      to: { label: "Position", value: "start", hint: POSITIONS, isRequired: true },
+      to: { label: "Position", value: "start", kind: "position", hint: POSITIONS, isRequired: true },
       topic: { label: "Topic", options: [ALL_TOPICS, ...new Set(known.map((it) => it.topic))] },
       partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." },
     },
@@ -61,43 +74,78 @@ function seek(group: string, lags: GroupLag[]): void {
         flag("--topic", topic !== ALL_TOPICS && topic),
         flag("--partition", partition),
       ),
-    run: ({ to, topic, partition }, validateOnly) => {
-      const spec = parsePosition(to);
-      const chosen = known.filter(
-        (it) => [ALL_TOPICS, it.topic].includes(topic) && (!partition || Number(partition) === it.partition),
-      );
-      if (chosen.length === 0) throw new Error("The group does not consume this partition.");
-      return api.group.seekGroup({
-        group,
-        partitions: chosen.map((topicPartition) => ({ topicPartition, spec })),
-        validateOnly,
-      });
-    },
+    run: asPreviewed(
+      ({ to, topic, partition }) => {
+        const spec = parsePosition(to);
+        const chosen = known.filter(
+          (it) => [ALL_TOPICS, it.topic].includes(topic) && (!partition || Number(partition) === it.partition),
+        );
+        if (chosen.length === 0) throw new Error("The group does not consume this partition.");
+        const partitions = chosen.map((topicPartition) => ({ topicPartition, spec }));
+        return api.group.seekGroup({ group, partitions, validateOnly: true });
+      },
+      ({ changes }) =>
+        api.group.seekGroup({
+          group,
+          partitions: changes.map((it) => ({
+            topicPartition: it.topicPartition,
+            spec: { spec: { case: "offset" as const, value: it.toOffset } },
+          })),
+        }),
+    ),
     preview,
     done: ({ changes }) => `Moved ${group} in ${counted(changes.length, "partition")}.`,
-    undo: () => undoSeek(group),
+    after: ({ offsetsVersion }) => {
+      versionAfter = offsetsVersion;
+    },
+    undo: () => undoSeek(group, versionAfter),
   });
 }
 
-function undoSeek(group: string): void {
+async function presentVersion(group: string): Promise<string> {
+  return (await api.group.describeGroup({ group })).offsetsVersion;
+}
+
+/** With `version`, only the seek that resulted in that version is undone. */
+function undoSeek(group: string, version?: string): void {
+  const undo = async (
+    offsetsVersion: string,
+    validateOnly: boolean,
+  ): Promise<{ changes: OffsetChange[]; offsetsVersion: string }> => {
+    const { changes } = await api.group.undoSeek({ group, offsetsVersion, validateOnly });
+    return { changes, offsetsVersion };
+  };
   propose({
     title: `Undo the last seek of ${group}`,
     action: "Undo seek",
     text: "Commits since that seek are also reverted.",
     command: () => mqctl("group undo", group),
-    run: (_, validateOnly) => api.group.undoSeek({ group, validateOnly }),
+    run: asPreviewed(
+      async () => undo(version ?? (await presentVersion(group)), true),
+      ({ offsetsVersion }) => undo(offsetsVersion, false),
+    ),
     preview,
     done: () => `Restored the previous offsets of ${group}.`,
   });
 }
 
 function deleteGroup(group: string): void {
+  const remove = async (
+    offsetsVersion: string,
+    validateOnly: boolean,
+  ): Promise<{ offsets: CommittedOffset[]; offsetsVersion: string }> => {
+    const { offsets } = await api.group.deleteGroup({ group, offsetsVersion, validateOnly });
+    return { offsets, offsetsVersion };
+  };
   propose({
     title: `Delete ${group}`,
     action: "Delete",
     confirmName: group,
     command: () => mqctl("group delete", group),
-    run: (_, validateOnly) => api.group.deleteGroup({ group, validateOnly }),
+    run: asPreviewed(
+      async () => remove(await presentVersion(group), true),
+      ({ offsetsVersion }) => remove(offsetsVersion, false),
+    ),
     preview: ({ offsets }) => (
       <Notice tone="warn">
         Its committed offsets in {counted(offsets.length, "partition")} are deleted, including their history.

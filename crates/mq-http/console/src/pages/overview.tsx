@@ -100,7 +100,7 @@ export function Overview(): VNode {
             {({ topics }) => (
               <Table
                 rows={topics}
-                columns={only(TOPIC_COLUMNS, "name", "size_bytes", "records_in_per_second", "bytes_in_per_second")}
+                columns={only(TOPIC_COLUMNS, "name", "size_bytes", "records_in_rate", "bytes_in_per_second")}
                 empty={<NoTopics />}
               />
             )}

@@ -6,7 +6,7 @@ import { useRef } from "preact/hooks";
 import { allSucceeded, api } from "../api";
 import { flag, mqctl } from "../command";
 import { counted, offset } from "../format";
-import { ConfigScope, type Topic as Described } from "../gen/mq/v1/admin_service_pb";
+import { ConfigScope, type DeletedRecords, type Topic as Described } from "../gen/mq/v1/admin_service_pb";
 import { usePoll } from "../poll";
 import { POSITIONS, parsePosition, positionWord } from "../position";
 import { Records } from "../records/view";
@@ -16,6 +16,7 @@ import { Configs } from "../ui/configs";
 import { Findings } from "../ui/findings";
 import { Card, Dialog, Page, Tabs } from "../ui/layout";
 import { Plots, SpanChoice } from "../ui/plots";
+import { asPreviewed } from "../ui/previewed";
 import { Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { GroupList } from "./groups";
@@ -49,21 +50,31 @@ function addPartitions({ name, topicId, partitionCount }: Described): void {
 }
 
 function trim({ name, topicId, partitionCount }: Described): void {
-  propose({
+  propose<"to" | "partition", DeletedRecords[]>({
     title: `Trim ${name}`,
     action: "Trim",
     confirmName: name,
     fields: {
-      to: { label: "Delete all records before", hint: POSITIONS, isRequired: true },
+      to: { label: "Delete all records before", kind: "position", hint: POSITIONS, isRequired: true },
       partition: { label: "Partition", kind: "number", hint: "Leave empty for all partitions." },
     },
     command: ({ to, partition }) =>
       mqctl("topic trim", name, flag("--to", positionWord(parsePosition(to))), flag("--partition", partition)),
-    run: async ({ to, partition }, validateOnly) => {
-      const [spec, numbers] = [parsePosition(to), partition ? [Number(partition)] : [...Array(partitionCount).keys()]];
-      const partitions = numbers.map((partition) => ({ topicPartition: { topic: name, topicId, partition }, spec }));
-      return allSucceeded((await api.admin.deleteRecords({ partitions, validateOnly })).partitions);
-    },
+    run: asPreviewed(
+      async ({ to, partition }) => {
+        const spec = parsePosition(to);
+        const numbers = partition ? [Number(partition)] : [...Array(partitionCount).keys()];
+        const partitions = numbers.map((partition) => ({ topicPartition: { topic: name, topicId, partition }, spec }));
+        return allSucceeded((await api.admin.deleteRecords({ partitions, validateOnly: true })).partitions);
+      },
+      async (shown) => {
+        const partitions = shown.map((it) => ({
+          topicPartition: { topic: name, topicId, partition: it.topicPartition?.partition },
+          spec: { spec: { case: "offset" as const, value: it.logStartOffset } },
+        }));
+        return allSucceeded((await api.admin.deleteRecords({ partitions })).partitions);
+      },
+    ),
     preview: (rows) => (
       <Card>
         <Table
@@ -99,7 +110,6 @@ function deleteTopic(topic: Described): void {
 function TopicConfigs({ topic }: { topic: Described }): VNode {
   const subject = { scope: ConfigScope.TOPIC, name: topic.name };
   const polled = usePoll((options) => api.admin.describeConfigs(subject, options), []);
-  // This call takes no id, so the id is checked before it.
   return (
     <Loaded polled={polled}>
       {({ configs }) => (
@@ -108,7 +118,7 @@ function TopicConfigs({ topic }: { topic: Described }): VNode {
           kind="topic"
           names={[topic.name]}
           alter={(change, validateOnly) =>
-            findTopic(topic.name, topic).then(() => api.admin.alterConfigs({ ...subject, ...change, validateOnly }))
+            api.admin.alterConfigs({ ...subject, ...change, topicId: topic.topicId, validateOnly })
           }
         />
       )}

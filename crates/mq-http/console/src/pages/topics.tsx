@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
-import { ago, byteRate, bytes, count, counted } from "../format";
+import { ago, byteRate, bytes, count, counted, rate } from "../format";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
 import type { TopicStats } from "../gen/mq/v1/stats_service_pb";
 import { toHex } from "../records/bytes";
@@ -21,9 +21,9 @@ export const TOPIC_COLUMNS: Column<TopicStats>[] = [
   { title: "Size", sortBy: "size_bytes", style: "number", cell: (it) => bytes(it.sizeBytes) },
   {
     title: "Records/s",
-    sortBy: "records_in_per_second",
+    sortBy: "records_in_rate",
     style: "number minor",
-    cell: (it) => count(it.recordsInPerSecond),
+    cell: (it) => rate(it.recordsInRate),
   },
   { title: "In", sortBy: "bytes_in_per_second", style: "number", cell: (it) => byteRate(it.bytesInPerSecond) },
   { title: "Out", sortBy: "bytes_out_per_second", style: "number minor", cell: (it) => byteRate(it.bytesOutPerSecond) },
@@ -94,11 +94,18 @@ function uuid(id: Uint8Array): string {
   return toHex(id).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
-export function restoreTopic({ name, topicId }: Topic): void {
+/** Tells a topic from others in the trash that had the same name. */
+function identity({ topicId, recordCount, sizeBytes, deletedAt }: Topic): string {
+  const size = recordCount === undefined ? [] : [`${counted(recordCount, "record")} (${bytes(sizeBytes)})`];
+  return [`ID ${uuid(topicId)}`, ...size, ...(deletedAt ? [`deleted ${ago(deletedAt)}`] : [])].join(", ");
+}
+
+export function restoreTopic(topic: Topic): void {
+  const { name, topicId } = topic;
   propose({
     title: `Restore ${name}`,
     action: "Restore",
-    text: "The topic is restored with its records and configs.",
+    text: `The topic is restored with its records and configs: ${identity(topic)}.`,
     lacksDryRun: true,
     command: () => mqctl("topic trash restore", uuid(topicId)),
     run: () => api.admin.restoreTopic({ topicId }),
@@ -106,11 +113,12 @@ export function restoreTopic({ name, topicId }: Topic): void {
   });
 }
 
-function purgeTopic({ name, topicId }: Topic): void {
+function purgeTopic(topic: Topic): void {
+  const { name, topicId } = topic;
   propose({
     title: `Purge ${name}`,
     action: "Purge",
-    text: "All its records are deleted from the disks.",
+    text: `All its records are deleted from the disks: ${identity(topic)}.`,
     confirmName: name,
     command: () => mqctl("topic trash purge", uuid(topicId)),
     run: (_, validateOnly) => api.admin.deleteTopic({ topicId, purge: true, validateOnly }),
@@ -130,7 +138,10 @@ function Trash(): VNode {
         }
         columns={[
           { title: "Topic", style: "fill", cell: (it) => it.name },
+          { title: "ID", style: "mono minor muted", cell: (it) => uuid(it.topicId) },
           { title: "Partitions", style: "number minor", cell: (it) => count(it.partitionCount) },
+          { title: "Records", style: "number minor", cell: (it) => count(it.recordCount) },
+          { title: "Size", style: "number", cell: (it) => bytes(it.sizeBytes) },
           { title: "Deleted", cell: (it) => ago(it.deletedAt) },
           {
             title: "",

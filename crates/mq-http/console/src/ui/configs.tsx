@@ -4,11 +4,12 @@ import type { VNode } from "preact";
 import { failureOf } from "../api";
 import { flag, mqctl } from "../command";
 import { bytes, duration } from "../format";
-import { type Config, ConfigSource } from "../gen/mq/v1/admin_service_pb";
+import { type Config, ConfigSource, type RetentionEffect } from "../gen/mq/v1/admin_service_pb";
 import { param } from "../router";
 import { Action, propose } from "./change";
 import { ParamInput } from "./controls";
 import { Badge, Card } from "./layout";
+import { RetentionPreview } from "./retention_preview";
 import { Empty, Notice } from "./states";
 import { Table } from "./table";
 
@@ -20,7 +21,12 @@ interface Props {
   configs: Config[];
   kind: "topic" | "queue";
   names: string[];
-  alter: (change: ConfigChange, validateOnly: boolean) => Promise<{ deletions: string[] }>;
+  alter: (change: ConfigChange, validateOnly: boolean) => Promise<Effects>;
+}
+
+interface Effects {
+  deletions: string[];
+  retentionEffects?: RetentionEffect[];
 }
 
 interface ConfigChange {
@@ -47,12 +53,12 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
   const edit = ({ key, value, documentation, defaultValue }: Config): void => {
     // A value may delete records only after the user has seen how many: in the dry run, or else in a first refusal.
     const warnedValues = new Set<string>();
-    const run = async (value: string, validateOnly: boolean): Promise<string[]> => {
+    const run = async (value: string, validateOnly: boolean): Promise<Effects> => {
       const change = value ? { set: { [key]: value } } : { unset: [key] };
       try {
-        const { deletions } = await alter({ ...change, allowDeletions: warnedValues.has(value) }, validateOnly);
-        if (deletions.length > 0) warnedValues.add(value);
-        return deletions;
+        const effects = await alter({ ...change, allowDeletions: warnedValues.has(value) }, validateOnly);
+        if (effects.deletions.length > 0) warnedValues.add(value);
+        return effects;
       } catch (error) {
         const counts = DELETIONS_REFUSAL.exec(failureOf(error).message)?.[1];
         if (!counts) throw error;
@@ -77,8 +83,13 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
       command: ({ value }) =>
         mqctl(`${kind} alter`, names, value ? flag("--set", `${key}=${value}`) : flag("--unset", key)),
       run: ({ value }, validateOnly) => run(value, validateOnly),
-      preview: (deletions) =>
-        deletions.length > 0 ? <Notice tone="warn">Warning: {deletions.join("; ")}.</Notice> : undefined,
+      preview: ({ deletions, retentionEffects = [] }) =>
+        deletions.length > 0 ? (
+          <>
+            <Notice tone="warn">Warning: {deletions.join("; ")}.</Notice>
+            <RetentionPreview effects={retentionEffects} />
+          </>
+        ) : undefined,
       done: () => `Changed ${key}.`,
     });
   };
