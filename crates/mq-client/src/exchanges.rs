@@ -3,7 +3,11 @@
 use mq_proto::v1;
 use tonic::metadata::MetadataValue;
 
-use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
+use crate::{
+    admin::PAGE_SIZE,
+    client::Client,
+    error::{ClientError, refusal},
+};
 
 impl Client {
     /// Lists the exchanges of one virtual host or of all, by host and name.
@@ -72,6 +76,10 @@ impl Client {
         &self,
         request: v1::SetVirtualHostRequest,
     ) -> Result<v1::SetVirtualHostResponse, ClientError> {
+        if request.create_only {
+            let dry_run = v1::SetVirtualHostRequest { validate_only: true, ..request.clone() };
+            require_created(self.query(dry_run, rpc!(exchange.set_virtual_host)).await?.created)?;
+        }
         self.command(request, rpc!(exchange.set_virtual_host)).await
     }
 
@@ -88,6 +96,10 @@ impl Client {
         &self,
         request: v1::SetPolicyRequest,
     ) -> Result<v1::SetPolicyResponse, ClientError> {
+        if request.create_only {
+            let dry_run = v1::SetPolicyRequest { validate_only: true, ..request.clone() };
+            require_created(self.query(dry_run, rpc!(exchange.set_policy)).await?.created)?;
+        }
         self.command(request, rpc!(exchange.set_policy)).await
     }
 
@@ -167,4 +179,14 @@ impl Client {
     ) -> Result<v1::ExportDefinitionsResponse, ClientError> {
         self.query(request, rpc!(exchange.export_definitions)).await
     }
+}
+
+/// During a rolling upgrade, a broker of version 0.15 ignores `create_only`, so a dry run must confirm that the name is new.
+fn require_created(created: bool) -> Result<(), ClientError> {
+    if created {
+        return Ok(());
+    }
+    let message =
+        "the broker runs 0.15, which ignores create_only, so nothing was changed; upgrade the broker";
+    Err(refusal(v1::ErrorReason::Unimplemented, message.to_owned()))
 }

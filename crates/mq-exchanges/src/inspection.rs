@@ -5,7 +5,7 @@
 use crate::host::check_length;
 use crate::message::Message;
 use crate::routing::{self, Hop, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget};
-use mq_amqp_wire::{Table, Value};
+use mq_amqp_wire::{Properties, Value};
 use mq_auth::{AmqpAction, Permission};
 use mq_broker::access::DEFAULT_HOST;
 use mq_broker::amqp::{self, Names};
@@ -27,10 +27,10 @@ pub struct Inspector {
 pub struct TracedMessage {
     /// The routing key.
     pub routing_key: String,
-    /// The further routing keys that its headers `CC` and `BCC` would have.
+    /// Further routing keys, which are added to its header `CC`.
     pub cc: Vec<String>,
-    /// The other headers.
-    pub headers: Vec<(String, Value)>,
+    /// The properties, with the headers.
+    pub properties: Properties,
 }
 
 /// Stored arguments as text for people, bounded and without secrets. Empty if there are none.
@@ -128,21 +128,28 @@ impl Inspector {
     }
 
     fn message(&self, exchange: &str, traced: TracedMessage) -> Result<Message, Error> {
-        let TracedMessage { routing_key, cc, headers } = traced;
+        let TracedMessage { routing_key, cc, mut properties } = traced;
         self.check_length("routing_key", &routing_key)?;
         cc.iter().try_for_each(|key| self.check_length("cc", key))?;
-        if cc.len() >= KEYS_MAX_COUNT {
-            return Err(self.invalid("cc", format!("a message may have {KEYS_MAX_COUNT} routing keys")));
-        }
-        let mut headers = Table(headers);
-        if headers.get("CC").or(headers.get("BCC")).is_some() {
-            return Err(self.invalid("headers", "give the keys of CC and BCC as cc".to_owned()));
+
+        let headers = properties.headers.get_or_insert_default();
+        let is_no_list = |name| headers.get(name).is_some_and(|keys| !matches!(keys, Value::Array(_)));
+        if ["CC", "BCC"].into_iter().any(is_no_list) {
+            return Err(self.invalid("headers", "CC and BCC must be lists of routing keys".to_owned()));
         }
         if !cc.is_empty() {
-            headers.set("CC", Value::Array(cc.iter().map(|key| key.as_str().into()).collect()));
+            let mut keys = Vec::from_iter(cc.iter().map(|key| Value::from(key.as_str())));
+            if let Some(Value::Array(given)) = headers.remove("CC") {
+                keys.extend(given);
+            }
+            headers.set("CC", Value::Array(keys));
         }
-        let mut message = Message { exchange: exchange.to_owned(), routing_key, ..Message::default() };
-        message.properties.headers = Some(headers);
+
+        let message =
+            Message { exchange: exchange.to_owned(), routing_key, properties, ..Message::default() };
+        if routing::keys(&message).nth(KEYS_MAX_COUNT).is_some() {
+            return Err(self.invalid("cc", format!("a message may have {KEYS_MAX_COUNT} routing keys")));
+        }
         Ok(message)
     }
 

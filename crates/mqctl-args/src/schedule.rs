@@ -80,6 +80,9 @@ pub struct ScheduleSet {
     /// Skip a tick while a queue of the topic has not finished the previous job
     #[arg(long)]
     pub skip_if_unfinished: bool,
+    /// Fail if a schedule has this name, instead of replacing it
+    #[arg(long)]
+    pub create_only: bool,
     /// Only check the schedule, and show when it would fire next
     #[arg(long)]
     pub dry_run: bool,

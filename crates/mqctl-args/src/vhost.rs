@@ -34,6 +34,9 @@ pub struct VhostCreate {
     /// The type of durable queues that are declared without one [default: classic]
     #[arg(long, value_name = "TYPE", value_parser = ["classic", "quorum", "stream"])]
     pub default_queue_type: Option<String>,
+    /// Fail if the virtual host exists, instead of replacing its settings
+    #[arg(long)]
+    pub create_only: bool,
     /// Only check whether it could be created
     #[arg(long)]
     pub dry_run: bool,
@@ -92,6 +95,9 @@ pub struct PolicySet {
     /// If several policies match, only the one with the highest priority applies
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     pub priority: i64,
+    /// Fail if a policy has this name, instead of replacing it
+    #[arg(long)]
+    pub create_only: bool,
     /// Do not ask for confirmation if the policy can delete existing messages
     #[arg(short, long)]
     pub yes: bool,

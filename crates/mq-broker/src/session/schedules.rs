@@ -107,6 +107,23 @@ impl ScheduleCalls<'_> {
         Ok(ScheduleSet { created, changed, next_ms })
     }
 
+    /// Checks that setting this definition would not replace a schedule.
+    ///
+    /// # Errors
+    /// The name is in use, or the client may not write to the topic.
+    pub async fn check_new(self, definition: &ScheduleDefinition) -> Result<(), Error> {
+        let client = self.client;
+        client.require_topic(Write, &definition.topic)?;
+        client.count_if_error(client.catch_up().await)?;
+
+        let name = &definition.name;
+        if client.node().images.current().schedules.contains_key(name) {
+            let problem = format_args!("the schedule {name:?} already exists; choose another name");
+            return client.count_if_error(Err(invalid("name", problem)));
+        }
+        Ok(())
+    }
+
     /// The first future tick of a definition that was just set. If it was only validated, an interval would begin now.
     fn upcoming_ms(self, definition: ScheduleDefinition) -> Option<i64> {
         let now_ms = wall_ms();

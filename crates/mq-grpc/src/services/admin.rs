@@ -5,6 +5,7 @@ use super::definitions::{apply_state, export_state};
 use super::describe::{signed, surveyed_topic, topic_without_partitions};
 use super::existing_topic;
 use super::group::messages::not_negative;
+use super::units::{parse_quantity, remove_units};
 use crate::call::Call;
 use crate::status::{Answer, counted, item_error};
 use futures::FutureExt;
@@ -40,11 +41,13 @@ service! {
     delete_records(v1::DeleteRecordsRequest) -> v1::DeleteRecordsResponse;
     describe_configs(v1::DescribeConfigsRequest) -> v1::DescribeConfigsResponse;
     alter_configs(v1::AlterConfigsRequest) -> v1::AlterConfigsResponse;
+    parse_quantity(v1::ParseQuantityRequest) -> v1::ParseQuantityResponse;
     apply_state(v1::ApplyStateRequest) -> v1::ApplyStateResponse;
     export_state(v1::ExportStateRequest) -> v1::ExportStateResponse;
 }
 
-async fn create_topic(call: &Call, request: v1::CreateTopicRequest) -> Answer<v1::CreateTopicResponse> {
+async fn create_topic(call: &Call, mut request: v1::CreateTopicRequest) -> Answer<v1::CreateTopicResponse> {
+    remove_units(&mut request.configs);
     let create = MetadataRequest::CreateTopic {
         name: request.topic.clone(),
         topic_id: call.broker.new_topic_id(),
@@ -170,8 +173,9 @@ async fn describe_configs(
 
 async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<v1::AlterConfigsResponse> {
     let named: Vec<String> = request.set.keys().chain(&request.unset).cloned().collect();
-    let v1::AlterConfigsRequest { scope, name, set, unset, validate_only, allow_deletions, topic_id: id } =
+    let v1::AlterConfigsRequest { scope, name, mut set, unset, validate_only, allow_deletions, topic_id: id } =
         request;
+    remove_units(&mut set);
     let is_of_cluster = is_of_cluster(scope, &name)?;
     let id = topic_id(&id)?;
     if is_of_cluster && id.is_some() {

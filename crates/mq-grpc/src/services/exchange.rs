@@ -16,6 +16,7 @@ use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::access::DEFAULT_HOST;
 use mq_exchanges::{Hop, Inspector, TracedMessage, Value, arguments_text};
+use mq_management::parse_properties;
 use mq_proto::v1;
 use mq_proto::v1::exchange_service_server::ExchangeService;
 use mq_proto::v1::route_header::Value as Given;
@@ -68,10 +69,12 @@ async fn describe_exchange(
 }
 
 async fn trace_route(call: &Call, request: v1::TraceRouteRequest) -> Answer<v1::TraceRouteResponse> {
-    let v1::TraceRouteRequest { virtual_host, exchange, routing_key, cc, headers, page_size, page_token } =
-        request;
-    let page = Page::parse(page_size, &page_token)?;
-    let traced = TracedMessage { routing_key, cc, headers: headers.into_iter().map(header).collect() };
+    let page = Page::parse(request.page_size, &request.page_token)?;
+    let v1::TraceRouteRequest { virtual_host, exchange, routing_key, cc, headers, properties, .. } = request;
+    let mut properties = parse_properties(&properties)?;
+    properties.headers.get_or_insert_default().0.extend(headers.into_iter().map(header));
+
+    let traced = TracedMessage { routing_key, cc, properties };
     let known = Inspector::new(&call.broker);
     let hops = known.trace(host_or_default(&virtual_host), &exchange, traced).await;
     let hops = hops.map_err(counted)?;

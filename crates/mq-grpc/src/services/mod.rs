@@ -73,4 +73,5 @@ pub(crate) mod schedule;
 pub(crate) mod search;
 pub(crate) mod stats;
 pub(crate) mod transaction;
+mod units;
 mod withdrawal;

@@ -17,6 +17,7 @@ use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, within_budget};
 use super::group::messages::{client_id, not_negative};
 use super::response_stream::Responses;
 use super::transaction::explain_held_back;
+use super::units::remove_units;
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use futures::FutureExt;
@@ -179,7 +180,8 @@ async fn configure_queue(
     request: v1::ConfigureQueueRequest,
 ) -> Answer<v1::ConfigureQueueResponse> {
     let _admitted = call.shared.waiting.admit(&request, request.set.len() + request.unset.len())?;
-    let v1::ConfigureQueueRequest { topic, group, set, unset, take_over, allow_deletions } = request;
+    let v1::ConfigureQueueRequest { topic, group, mut set, unset, take_over, allow_deletions } = request;
+    remove_units(&mut set);
     let deletions = call.broker.deletions().of_queue(&topic, &group, &set, &unset).boxed().await;
     let deletions = deletions.map_err(counted)?.confirm(allow_deletions)?;
 

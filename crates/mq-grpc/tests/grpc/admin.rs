@@ -364,3 +364,46 @@ async fn a_default_of_the_cluster_holds_for_each_topic_that_has_no_value_of_its_
         assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
     }
 }
+
+#[tokio::test]
+async fn configs_take_units_and_are_stored_without_them() {
+    let running = start().await;
+    let created = running.create_with("t", 1, &[("retention.ms", "1h 30m")]).await;
+    assert_eq!(created.configs["retention.ms"], "5400000");
+
+    let set = [("retention.bytes".to_owned(), "1.5GiB".to_owned())].into();
+    let request = v1::AlterConfigsRequest {
+        scope: v1::ConfigScope::Topic.into(),
+        name: "t".to_owned(),
+        set,
+        ..Default::default()
+    };
+    let altered = running.admin().alter_configs(request).await.expect("it is valid").into_inner();
+    assert_eq!(altered.configs[0].value, "1610612736");
+
+    let request = crate::queues::configure("g", "lock.ms", "2m");
+    let configured: v1::ConfigureQueueResponse =
+        running.ask("", "QueueService/ConfigureQueue", request).await.expect("it is valid");
+    assert_eq!(configured.queue.expect("a queue").configs["lock.ms"], "120000");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn durations_and_sizes_are_parsed_as_in_mqctl() {
+    use v1::parse_quantity_request::Text::{Duration, Size};
+    let running = start().await;
+    for (text, expected) in [
+        (Duration("1h 30m".into()), Some(5_400_000)),
+        (Duration("5".into()), None),
+        (Duration("500us".into()), None),
+        (Size("500".into()), Some(500)),
+        (Size("10 MB".into()), Some(10_000_000)),
+        (Size("7d".into()), None),
+    ] {
+        let request = v1::ParseQuantityRequest { text: Some(text.clone()) };
+        let parsed = running.admin().parse_quantity(request).await;
+        let parsed = parsed.map(|it| it.into_inner().value).map_err(|status| status.code());
+        assert_eq!(parsed, expected.ok_or(Code::InvalidArgument), "{text:?}");
+    }
+    running.stop().await;
+}

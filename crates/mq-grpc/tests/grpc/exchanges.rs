@@ -102,6 +102,17 @@ async fn a_traced_route_names_each_hop() {
     let stray = "events>inner inner>strays strays>rest";
     assert_eq!(traced(with_header(v1::route_header::Value::Integer(1))).await, "events>inner inner>eu");
     assert_eq!(traced(with_header(v1::route_header::Value::Text("1".to_owned()))).await, stray);
+    for (properties, hops) in [
+        (r#"{"headers": {"n": 1}}"#, "events>inner inner>eu"),
+        (r#"{"headers": {"n": "1"}}"#, stray),
+        (r#"{"headers": {"CC": "rest"}}"#, "INVALID_REQUEST"),
+        ("n=1", "INVALID_REQUEST"),
+    ] {
+        let request = v1::TraceRouteRequest { properties: properties.into(), ..message("events", "us.paid") };
+        assert_eq!(traced(request).await, hops, "{properties}");
+    }
+    let properties = r#"{"headers": {"BCC": ["rest"]}}"#.to_owned();
+    assert_eq!(traced(v1::TraceRouteRequest { properties, ..message("", "eu") }).await, ">eu >rest");
     assert_eq!(traced(message("events", "us.new")).await, "");
     let with_copy = v1::TraceRouteRequest { cc: vec!["rest".to_owned()], ..message("", "eu") };
     assert_eq!(traced(with_copy).await, ">eu >rest");

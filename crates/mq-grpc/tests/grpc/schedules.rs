@@ -21,7 +21,7 @@ impl Connected {
         user: &str,
         schedule: v1::Schedule,
     ) -> Result<v1::SetScheduleResponse, String> {
-        let request = v1::SetScheduleRequest { schedule: Some(schedule), validate_only: false };
+        let request = v1::SetScheduleRequest { schedule: Some(schedule), ..Default::default() };
         self.ask(user, "ScheduleService/SetSchedule", request).await
     }
 

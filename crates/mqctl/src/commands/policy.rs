@@ -37,12 +37,16 @@ async fn list(session: &Session, vhost: Option<String>) -> anyhow::Result<()> {
 }
 
 async fn set(session: &Session, args: PolicySet) -> anyhow::Result<()> {
-    let PolicySet { name, pattern, definition, apply_to, priority, yes, dry_run, host } = args;
+    let PolicySet { name, pattern, definition, apply_to, priority, create_only, yes, dry_run, host } = args;
     let policy =
         v1::Policy { virtual_host: host.vhost, name: name.clone(), pattern, apply_to, priority, definition };
     let change = async |allow_deletions| {
-        let request =
-            SetPolicyRequest { policy: Some(policy.clone()), validate_only: dry_run, allow_deletions };
+        let request = SetPolicyRequest {
+            policy: Some(policy.clone()),
+            validate_only: dry_run,
+            allow_deletions,
+            create_only,
+        };
         session.client.set_policy(request).await
     };
     let response = deletions::change_with_consent(session, yes, change).await??;

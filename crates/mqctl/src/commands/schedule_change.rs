@@ -26,7 +26,11 @@ pub(super) async fn set(session: &Session, args: ScheduleSet) -> anyhow::Result<
         skip_missed: args.skip_missed,
         skip_if_unfinished: args.skip_if_unfinished,
     };
-    let request = v1::SetScheduleRequest { schedule: Some(schedule), validate_only: args.dry_run };
+    let request = v1::SetScheduleRequest {
+        schedule: Some(schedule),
+        validate_only: args.dry_run,
+        create_only: args.create_only,
+    };
     let set = Set::new(session.call(session.client.set_schedule(request)).await?, args.dry_run);
 
     let outcome = match set {

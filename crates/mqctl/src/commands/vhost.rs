@@ -40,7 +40,8 @@ async fn create(session: &Session, args: VhostCreate) -> anyhow::Result<()> {
         tags: args.tags,
         default_queue_type: args.default_queue_type.unwrap_or_default(),
     });
-    let request = SetVirtualHostRequest { virtual_host, validate_only: args.dry_run };
+    let request =
+        SetVirtualHostRequest { virtual_host, validate_only: args.dry_run, create_only: args.create_only };
     let created = session.call(session.client.set_virtual_host(request)).await?.created;
     let done = match (created, args.dry_run) {
         (true, false) => "created",

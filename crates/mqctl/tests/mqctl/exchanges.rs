@@ -221,3 +221,25 @@ async fn deleting_a_queue_or_a_virtual_host_counts_its_messages_first() {
     assert_eq!(said, "would delete the virtual host shop with 2 queues and 3 messages");
     broker.stop_and_drain().await;
 }
+
+#[tokio::test]
+async fn create_only_keeps_an_existing_virtual_host_or_policy() {
+    let mut broker = start().await.with_exchanges();
+    let mqctl = serve(&mut broker).await;
+    for (first, second, list) in [
+        ("vhost create shop --tag eu", "vhost create shop --tag us", "vhost list"),
+        (r#"policy set p ^a {"max-length":5}"#, r#"policy set p ^b {"max-length":9}"#, "policy list"),
+    ] {
+        mqctl.says(&format!("{first} --create-only")).await;
+        let before = mqctl.json(list).await;
+        for options in ["--create-only", "--create-only --dry-run"] {
+            let said = mqctl.fails(1, &format!("{second} {options}")).await;
+            assert!(said.contains("already exists"), "{second}: {said}");
+        }
+        assert_eq!(mqctl.json(list).await, before, "{second}");
+
+        mqctl.says(second).await;
+        assert_ne!(mqctl.json(list).await, before, "{second}");
+    }
+    broker.stop_and_drain().await;
+}

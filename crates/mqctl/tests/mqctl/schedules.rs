@@ -106,7 +106,7 @@ async fn a_record_is_described_without_raw_binary_data_or_control_characters() {
         ..Default::default()
     };
     let client = Client::connect([&mqctl.endpoint], Options::default()).await.expect("the broker listens");
-    let request = v1::SetScheduleRequest { schedule: Some(schedule), validate_only: false };
+    let request = v1::SetScheduleRequest { schedule: Some(schedule), ..Default::default() };
     client.set_schedule(request).await.expect("the schedule is valid");
 
     let lines = rows(&mqctl.ok("schedule describe odd").await);
@@ -151,4 +151,14 @@ async fn an_invalid_schedule_is_refused_with_the_reason() {
         assert!(said.contains(reason), "{arguments}: {said}");
     }
     assert_eq!(mqctl.json("schedule list").await, json!([]));
+}
+
+#[tokio::test]
+async fn create_only_keeps_an_existing_schedule() {
+    let (mqctl, _broker) = broker_after(&[TOPIC]).await;
+    mqctl.says(&format!("{SET} --create-only")).await;
+
+    let said = mqctl.fails(1, "schedule set report jobs --every 1h --create-only").await;
+    assert!(said.contains("already exists"), "{said}");
+    assert_fields(&mqctl.json(SET).await, &json!({"created": false, "changed": false}));
 }

@@ -51,7 +51,7 @@ async fn perform(client: &Client, topic: &str, words: &[&str]) -> Result<String,
 }
 
 async fn set(client: &Client, schedule: v1::Schedule) -> Result<String, ClientError> {
-    let request = v1::SetScheduleRequest { schedule: Some(schedule), validate_only: false };
+    let request = v1::SetScheduleRequest { schedule: Some(schedule), ..Default::default() };
     let change = client.set_schedule(request).await?;
     Ok(format!("{} {} {}", change.created, change.changed, epoch_ms(change.next_time)))
 }
