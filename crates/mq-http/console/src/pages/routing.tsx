@@ -17,8 +17,11 @@ import { Badge, Card, Page } from "../ui/layout";
 import { Empty, Loaded, Notice } from "../ui/states";
 import { type Column, PagedTable, Table } from "../ui/table";
 
+/** The route follows what is typed. `trace` asks for that of a message with neither a key nor headers. */
+const TRACE_PARAMS = ["trace", "key", "headers"];
 const INTERVAL_MS = 10_000;
 const NAMED_QUEUES_MAX = 8;
+const HEADERS_EXAMPLE = '{"region": "eu", "size": 3}';
 
 const COLUMNS: Column<Edge>[] = [
   { title: "From", cell: (it) => it.from.name },
@@ -45,11 +48,21 @@ function bindingColumns(host: string): Column<Binding>[] {
   return [...shown, { title: "", cell: unbind }];
 }
 
+/** The typed headers as the properties of a message. The broker reads them alike for a trace and for Publish. */
+function typedProperties(): string {
+  const headers = param("headers").trim();
+  return headers && `{"headers": ${headers}}`;
+}
+
 function ExchangeActions({ virtualHost, name }: Exchange): VNode {
   return (
     <>
       <Action label="Bind" subject={name} onClick={() => setBinding(virtualHost, name)} />
-      <Action label="Publish" subject={name} onClick={() => publish(virtualHost, name, param("key"))} />
+      <Action
+        label="Publish"
+        subject={name}
+        onClick={() => publish(virtualHost, name, param("key"), typedProperties())}
+      />
       {!name.startsWith("amq.") && (
         <Action label="Delete" subject={name} onClick={() => deleteExchange(virtualHost, name)} />
       )}
@@ -75,15 +88,9 @@ interface Traced {
 }
 
 async function trace({ virtualHost, name }: Exchange, options: CallOptions): Promise<Traced> {
-  const headers = param("headers")
-    .split(/\s+/)
-    .filter(Boolean)
-    .map((pair) => {
-      const [name, ...rest] = pair.split("=");
-      return { name, value: { case: "text" as const, value: rest.join("=") } };
-    });
+  if (!/^\s*(\{|$)/.test(param("headers"))) throw new Error(`Enter the headers as JSON, such as ${HEADERS_EXAMPLE}.`);
   const page = await api.exchange.traceRoute(
-    { virtualHost, exchange: name, routingKey: param("key"), headers, pageSize: PAGE_SIZE },
+    { virtualHost, exchange: name, routingKey: param("key"), properties: typedProperties(), pageSize: PAGE_SIZE },
     options,
   );
   return { edges: page.bindings.map(edgeOf), hasMore: page.nextPageToken !== "" };
@@ -110,8 +117,8 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
     INTERVAL_MS,
   );
   const traced = usePoll(
-    async (options) => (chosen && param("trace") ? trace(chosen, options) : null),
-    ["exchange", "trace", "key", "headers"].map(param),
+    async (options) => (chosen && TRACE_PARAMS.some(param) ? trace(chosen, options) : null),
+    ["exchange", ...TRACE_PARAMS].map(param),
     INTERVAL_MS,
   );
   const route = traced.isStale ? undefined : traced.data;
@@ -135,8 +142,14 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
           />
           {chosen ? (
             <>
-              <ParamInput name="key" label="Routing key" class="grows mono" />
-              <ParamInput name="headers" label="Headers" placeholder="Headers: name=text …" />
+              <ParamInput name="key" label="Routing key" class="grows mono" isInstant />
+              <ParamInput
+                name="headers"
+                label="Headers"
+                class="grows mono"
+                placeholder={`Headers: ${HEADERS_EXAMPLE}`}
+                isInstant
+              />
               <button type="submit" class="primary">
                 Trace
               </button>
@@ -158,6 +171,7 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
             <PagedTable
               key={chosen.name}
               columns={bindingColumns(host)}
+              rowKey={(it) => JSON.stringify([it.destination, it.toExchange, it.routingKey, it.arguments])}
               load={(page, options) =>
                 api.exchange
                   .describeExchange({ ...page, virtualHost: host, exchange: chosen.name }, options)

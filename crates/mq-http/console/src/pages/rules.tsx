@@ -124,6 +124,7 @@ export function Rules({ rules }: { rules: Rule[] }): VNode {
       </div>
       <Table
         rows={rows}
+        rowKey={(it) => JSON.stringify([...ruleWords(it), it.host])}
         columns={COLUMNS}
         empty={
           <Empty title="No rules match">

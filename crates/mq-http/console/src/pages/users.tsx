@@ -157,6 +157,7 @@ export function Users({ access: { users, roles, defaultQuota } }: { access: Desc
       </div>
       <Table
         rows={users.filter((it) => it.name.includes(param("q").trim()))}
+        rowKey={(it) => it.name}
         empty={<Empty title="No users match">Try a shorter part of the name, or create the user.</Empty>}
         columns={[
           {
@@ -208,6 +209,7 @@ export function Roles({ access: { users, roles, rules } }: { access: DescribeAcc
     <Card title="Roles" actions={<Action label="Create role" isPrimary onClick={createRole} />}>
       <Table
         rows={roles}
+        rowKey={(it) => it.name}
         columns={[
           {
             title: "Role",

@@ -5,10 +5,12 @@ import { type CallOptions, Code } from "@connectrpc/connect";
 import { signal } from "@preact/signals";
 import { allSucceeded, api, type Failure, failureOf } from "../api";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
+import type { HealthFinding } from "../gen/mq/v1/cluster_service_pb";
 import type { PartitionOffset } from "../gen/mq/v1/consumer_service_pb";
 import type { OffsetSpec, Record as StoredRecord } from "../gen/mq/v1/record_pb";
 import type { SearchMatch, SearchRequestSchema, SearchResponse } from "../gen/mq/v1/search_service_pb";
-import { atTime, END, parsePosition, START } from "../position";
+import { absolutePosition, atTime, END, parsePosition, START } from "../position";
+import { pageWord, parsePage } from "./page";
 
 const PAGE_RECORDS = 50;
 const FIELD_BYTES_MAX = 4096;
@@ -26,6 +28,8 @@ export interface Selection {
   byRecordTimestamp: boolean;
   /** The times between which the records were appended, in ms. */
   range?: [number, number];
+  /** See page.ts. Without one, the first page. */
+  page: string;
   isLive: boolean;
 }
 
@@ -40,6 +44,8 @@ export interface Reading {
   /** The page has the offsets by which the `remaining` of these two differ. */
   first?: SearchResponse;
   last?: SearchResponse;
+  /** The open transactions that hid later records when the page was complete. */
+  heldBack?: HealthFinding[];
   scannedRecords: bigint;
   scannedBytes: bigint;
 }
@@ -64,6 +70,12 @@ export async function listOffsets(
   return specs.map((_, index) => offsets.slice(index * numbers.length, (index + 1) * numbers.length));
 }
 
+/** The open transactions at which a search of these partitions ends, because it reads only committed records. */
+export async function explainHeldBack({ topic, partition }: Selection, options: CallOptions): Promise<HealthFinding[]> {
+  const request = { topic: topic.name, partitions: partition === undefined ? [] : [partition], includeShort: true };
+  return (await api.transaction.explainHeldBack(request, options)).findings;
+}
+
 /** One whole record. */
 export async function fetchRecord({ name, topicId }: Topic, partition: number, offset: bigint): Promise<StoredRecord> {
   const from = { topicPartition: { topic: name, topicId, partition }, start: parsePosition(String(offset)) };
@@ -78,17 +90,17 @@ export async function fetchRecord({ name, topicId }: Topic, partition: number, o
 export class Reader {
   readonly reading = signal(BLANK);
   private abort = new AbortController();
-  /** Where the present page begins. */
-  private begin: () => Promise<Leg>;
   /** From the last search. Lets the broker refuse to resume beyond a log truncation, which would skip records. */
   private resumeToken = "";
+  /** The page that `turn` has named last. */
+  private nextPage?: string;
 
-  constructor(private readonly selection: Selection) {
-    const { at, range } = selection;
-    this.begin = async () =>
-      at
-        ? { start: parsePosition(at) }
-        : { backward: true, start: range && atTime(range[0]), stop: range && atTime(range[1]) };
+  /** `previous` is the reader that this one replaces. */
+  constructor(
+    private readonly selection: Selection,
+    previous?: Reader,
+  ) {
+    if (previous?.nextPage === selection.page) this.resumeToken = previous.resumeToken;
   }
 
   /** Begins to read, or goes on where it was stopped. */
@@ -108,6 +120,12 @@ export class Reader {
     });
   }
 
+  /** Reads the page again. */
+  restart(): void {
+    this.reading.value = BLANK;
+    this.start();
+  }
+
   /** Ends the stream, and leaves the status as it is. */
   close(): void {
     this.abort.abort();
@@ -118,31 +136,40 @@ export class Reader {
     this.update({ status: "stopped" });
   }
 
-  /** Goes to the page of older or of newer records. */
-  turn(backward: boolean): void {
+  /** Names the page of older or of newer records. */
+  turn(backward: boolean): string {
     const { first, last, isBackward } = this.reading.peek();
-    const { topic, range } = this.selection;
-    const edges = (backward === isBackward ? last : first)?.remaining ?? [];
-    this.begin = async () => {
-      const limit = range ? atTime(range[backward ? 0 : 1]) : backward ? START : END;
-      const [limits = []] = await listOffsets(
-        topic,
-        edges.map((edge) => edge.partition),
-        [limit],
-      );
-      const resume = edges.map(({ partition, fromOffset, toOffset = 0n }, index) => {
-        const edge = isBackward ? toOffset : fromOffset;
-        const limit = limits[index]?.offset ?? edge;
-        return {
-          partition,
-          fromOffset: backward && limit < edge ? limit : edge,
-          toOffset: !backward && limit > edge ? limit : edge,
-        };
-      });
-      return { resume, backward };
-    };
-    this.reading.value = BLANK;
-    this.start();
+    const remaining = (backward === isBackward ? last : first)?.remaining ?? [];
+    const edges = remaining.map(({ partition, fromOffset, toOffset = 0n }) => ({
+      partition,
+      offset: isBackward ? toOffset : fromOffset,
+    }));
+    this.nextPage = pageWord({ isBackward: backward, edges });
+    return this.nextPage;
+  }
+
+  /** Where the page begins. */
+  private async begin(): Promise<Leg> {
+    const { topic, at, range, page } = this.selection;
+    if (!page && at) return { start: parsePosition(await absolutePosition(at)) };
+    if (!page) return { backward: true, start: range && atTime(range[0]), stop: range && atTime(range[1]) };
+
+    const { isBackward: backward, edges } = parsePage(page);
+    const end = backward ? START : END;
+    const [limits = []] = await listOffsets(
+      topic,
+      edges.map((edge) => edge.partition),
+      [range ? atTime(range[backward ? 0 : 1]) : end],
+    );
+    const resume = edges.map(({ partition, offset }, index) => {
+      const limit = limits[index]?.offset ?? offset;
+      return {
+        partition,
+        fromOffset: backward && limit < offset ? limit : offset,
+        toOffset: !backward && limit > offset ? limit : offset,
+      };
+    });
+    return { resume, backward };
   }
 
   private update(changed: Partial<Reading>): void {
@@ -189,7 +216,10 @@ export class Reader {
         scannedBytes: before.scannedBytes + last.scannedBytes,
       });
     }
-    this.update({ status: "done" });
+
+    const isAtEnd = leg.backward ? !this.selection.page : this.reading.peek().last?.remainingOffsets === 0n;
+    const heldBack = isAtEnd ? await explainHeldBack(this.selection, { signal }) : [];
+    this.update({ status: "done", heldBack });
   }
 
   /** The broker sends rounds of new records, each with its newest first, and a round may take several responses. */

@@ -1,24 +1,25 @@
 // The records of a topic: tail, jump, search, columns, export and produce.
 
 import type { VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { failureOf } from "../api";
-import { mqctl } from "../command";
 import { bytes, counted, localTime, offset, time } from "../format";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
 import type { SearchMatch } from "../gen/mq/v1/search_service_pb";
 import { isVisible, usePoll } from "../poll";
+import { absolutePosition } from "../position";
 import { numberParam, param, setParams } from "../router";
 import { Action, tell } from "../ui/change";
 import { onSubmit, ParamInput, ParamSelect } from "../ui/controls";
 import { Icon } from "../ui/icon";
 import { Badge, Card, Dialog } from "../ui/layout";
-import { Empty, Failed, Loaded, Loading, Notice } from "../ui/states";
+import { Loaded, Notice } from "../ui/states";
 import { type Column, Table } from "../ui/table";
 import { asText, jsonLine, save } from "./bytes";
 import { type FieldActions, RecordDetail, Snippet } from "./detail";
 import { Histogram } from "./histogram";
 import { jsonField } from "./json";
+import { HeldBack, Nothing, useHeldBack } from "./missing";
 import { produce } from "./produce";
 import { fetchRecord, Reader, type Reading, type Selection } from "./reader";
 
@@ -32,6 +33,7 @@ function selectionOf(topic: Topic): Selection {
   return {
     topic,
     at,
+    page: isLive ? "" : param("page"),
     isLive,
     filter: param("filter"),
     byRecordTimestamp: at !== "" && param("clock") === "record",
@@ -90,11 +92,16 @@ async function download(topic: Topic, { matches, isBackward }: Reading): Promise
 export function Records({ topic }: { topic: Topic }): VNode {
   const selection = selectionOf(topic);
   const [generation, setGeneration] = useState(0);
-  const reload = (): void => setGeneration((before) => before + 1);
+  const reload = (): void => {
+    setParams({ page: "" });
+    setGeneration((before) => before + 1);
+  };
+  const previous = useRef<Reader>(undefined);
   const reader = useMemo(
-    () => new Reader(selection),
+    () => new Reader(selection, previous.current),
     [JSON.stringify({ ...selection, topic: topic.topicId.join() }), generation],
   );
+  previous.current = reader;
   useEffect(() => {
     if (isVisible.value && reader.reading.peek().status === "running") reader.start();
     return () => reader.close();
@@ -103,8 +110,14 @@ export function Records({ topic }: { topic: Topic }): VNode {
   return (
     <Card>
       <Toolbar selection={selection} reload={reload} />
-      <Histogram selection={selection} />
-      <Matches reader={reader} selection={selection} />
+      {param("partition").trim() && numberParam("partition") === undefined ? (
+        <Notice tone="bad">“{param("partition")}” is not a partition number.</Notice>
+      ) : (
+        <>
+          <Histogram selection={selection} />
+          <Matches reader={reader} selection={selection} />
+        </>
+      )}
       {opened && (
         <Drawer
           key={param("record")}
@@ -119,8 +132,10 @@ export function Records({ topic }: { topic: Topic }): VNode {
 }
 
 function Toolbar({ selection: { topic, isLive, at }, reload }: { selection: Selection; reload: () => void }): VNode {
-  const search = onSubmit((field) => {
-    const at = field("at").trim();
+  const search = onSubmit(async (field) => {
+    // The URL gets a time with its zone, so that it shows the same records to everyone. The reader reports an error.
+    const typed = field("at").trim();
+    const at = typed && (await absolutePosition(typed).catch(() => typed));
     setParams({ filter: field("filter").trim(), at, ...(at && { live: "", since: "", until: "" }) });
     reload();
   });
@@ -186,14 +201,16 @@ function Chip({ text, onRemove }: { text: string; onRemove: () => void }): VNode
   );
 }
 
-function Progress({ reading, selection: { isLive, filter, at } }: { reading: Reading; selection: Selection }): VNode {
+function Progress({ reading, selection }: { reading: Reading; selection: Selection }): VNode {
+  const { isLive, filter, at, topic, partition } = selection;
+  const scope = partition !== undefined && topic.partitionCount > 1 && ` in partition ${partition}`;
   const { first, last, matches, status, scannedRecords, scannedBytes } = reading;
   const skipped = last !== undefined && last.skippedOffsets > 0n && counted(last.skippedOffsets, "record");
   if (isLive)
     return (
       <span class="muted">
-        {status === "running" ? "Following new records" : "Paused"}{" "}
-        {skipped && <Badge tone="warn">skipped {skipped} to keep up</Badge>}
+        {status === "running" ? "Following new records" : "Paused"}
+        {scope} {skipped && <Badge tone="warn">skipped {skipped} to keep up</Badge>}
       </span>
     );
   const total = Number(first?.remainingOffsets ?? 0);
@@ -202,37 +219,11 @@ function Progress({ reading, selection: { isLive, filter, at } }: { reading: Rea
       {status !== "done" && total > 0 && (
         <progress aria-label="Scanned" max={total} value={total - Number(last?.remainingOffsets)} />
       )}
-      {counted(matches.length, "record")}, {at ? "oldest" : "newest"} first
+      {counted(matches.length, "record")}
+      {scope}, {at ? "oldest" : "newest"} first
       {filter && ` · scanned ${counted(scannedRecords, "record")} (${bytes(scannedBytes)})`}
       {skipped && ` · ${skipped} deleted during the search`}
     </span>
-  );
-}
-
-function Nothing({
-  reader,
-  selection: { topic, filter, isLive, range, at },
-}: {
-  reader: Reader;
-  selection: Selection;
-}): VNode {
-  const { status, failure, last } = reader.reading.value;
-  if (failure) return <Failed failure={failure} onRetry={() => reader.start()} />;
-  if (isLive) return <Empty title="Waiting for records">New records appear here as they are written.</Empty>;
-  if (status === "running") return <Loading />;
-  if (status === "stopped") return <Empty title="No matches so far">Press Resume to continue the search.</Empty>;
-  if (filter)
-    return (
-      <Empty title="No records match">
-        All terms must match, including case. <code>value~(?i)text</code> ignores case.
-      </Empty>
-    );
-  if (range || at || last?.remaining.some((range) => range.fromOffset > 0n || range.toOffset))
-    return <Empty title="No records in this range">Press Older or Newer, or turn on Live.</Empty>;
-  return (
-    <Empty title="No records yet" command={mqctl("produce", topic.name, "hello")}>
-      Press Produce, or produce a record from a terminal.
-    </Empty>
   );
 }
 
@@ -240,6 +231,13 @@ function Matches({ reader, selection }: { reader: Reader; selection: Selection }
   const reading = reader.reading.value;
   const { matches, isBackward, status, failure, last } = reading;
   const { topic, at, range, isLive } = selection;
+  const heldBack = useHeldBack(reader, selection);
+  const turn = (backward: boolean): void => {
+    const page = reader.turn(backward);
+    // An empty page leads to itself, and reading it again finds what has arrived since.
+    if (page === selection.page) reader.restart();
+    else setParams({ page });
+  };
   return (
     <>
       <div class="bar slim">
@@ -285,13 +283,13 @@ function Matches({ reader, selection }: { reader: Reader; selection: Selection }
           </button>
           {!isLive && (
             <>
-              <button type="button" disabled={!last} onClick={() => reader.turn(false)}>
+              <button type="button" disabled={!last} onClick={() => turn(false)}>
                 Newer
               </button>
               <button
                 type="button"
                 disabled={!last || (isBackward && last.remainingOffsets === 0n)}
-                onClick={() => reader.turn(true)}
+                onClick={() => turn(true)}
               >
                 Older
               </button>
@@ -304,11 +302,12 @@ function Matches({ reader, selection }: { reader: Reader; selection: Selection }
           {failure.message} {status === "running" && "Retrying."}
         </Notice>
       )}
+      <HeldBack findings={heldBack} />
       <Table
         columns={columns()}
         rows={isBackward === !at ? matches : matches.toReversed()}
         rowKey={placeOf}
-        empty={<Nothing reader={reader} selection={selection} />}
+        empty={<Nothing reader={reader} selection={selection} isHeldBack={heldBack.length > 0} />}
       />
     </>
   );

@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
 import { counted } from "../format";
-import type { Policy } from "../gen/mq/v1/exchange_service_pb";
+import type { Policy, SetPolicyResponse } from "../gen/mq/v1/exchange_service_pb";
 import { setParams } from "../router";
 import { Action, propose } from "../ui/change";
 import { Card } from "../ui/layout";
@@ -24,11 +24,16 @@ export function createHost(): void {
       type: { label: "Default queue type", options: ["classic", "quorum", "stream"] },
     },
     command: ({ name, description, type }) =>
-      mqctl("vhost create", name, flag("--description", description), flag("--default-queue-type", type)),
+      mqctl(
+        "vhost create",
+        name,
+        flag("--description", description),
+        flag("--default-queue-type", type),
+        flag("--create-only", true),
+      ),
     run: async ({ name, description, type }, validateOnly) => {
       const virtualHost = { name, description, defaultQueueType: type };
-      const { created } = await api.exchange.setVirtualHost({ virtualHost, validateOnly });
-      if (validateOnly && !created) throw new Error(`The virtual host ${name} already exists.`);
+      await api.exchange.setVirtualHost({ virtualHost, validateOnly, createOnly: true });
       return name;
     },
     done: (name) => `Created the virtual host ${name}.`,
@@ -57,13 +62,15 @@ function deletionsWarning(deletions: string[]): VNode | undefined {
   return deletions.length > 0 ? <Notice tone="warn">Warning: {deletions.join("; ")}.</Notice> : undefined;
 }
 
+/** Creates a policy, or with `known` changes one. That one keeps its name, since another could belong to a second policy. */
 function setPolicy(virtualHost: string, known?: Policy): void {
-  propose({
+  const createOnly = known === undefined;
+  propose<string, SetPolicyResponse>({
     title: known ? `Change ${known.name}` : "New policy",
     action: "Set",
     text: "The policy applies immediately. Messages that already exceed a limit are dropped or dead-lettered.",
     fields: {
-      name: { label: "Name", isRequired: true, value: known?.name },
+      ...(createOnly && { name: { label: "Name", isRequired: true } }),
       pattern: { label: "Pattern", hint: "A regular expression, such as ^orders", value: known?.pattern },
       applyTo: { label: "Applies to", options: TARGETS, value: known?.applyTo },
       priority: { label: "Priority", value: String(known?.priority ?? 0), isRequired: true },
@@ -75,17 +82,18 @@ function setPolicy(virtualHost: string, known?: Policy): void {
         value: known?.definition,
       },
     },
-    command: ({ name, pattern, applyTo, priority, definition }) =>
-      mqctl("policy set", name, pattern, definition, [
+    command: ({ name = "", pattern = "", applyTo, priority, definition = "" }) =>
+      mqctl("policy set", known?.name ?? name, pattern, definition, [
         flag("--apply-to", applyTo),
         flag("--priority", priority),
+        flag("--create-only", createOnly),
         hostFlag(virtualHost),
       ]),
-    run: async ({ priority, ...texts }, validateOnly) => {
+    run: async ({ priority = "", ...texts }, validateOnly) => {
       if (!/^-?\d+$/.test(priority)) throw new Error("The priority must be a whole number.");
-      const policy = { ...texts, virtualHost, priority: BigInt(priority) };
+      const policy = { name: known?.name, ...texts, virtualHost, priority: BigInt(priority) };
       // The dialog applies a change only after it has shown the dry run, with its deletions.
-      return api.exchange.setPolicy({ policy, validateOnly, allowDeletions: true });
+      return api.exchange.setPolicy({ policy, validateOnly, allowDeletions: true, createOnly });
     },
     preview: ({ queueCount, deletions }) => (
       <>
@@ -131,6 +139,7 @@ export function Policies({ host }: { host: string }): VNode {
     <Card title="Policies" actions={<Action label="New policy" onClick={() => setPolicy(host)} />}>
       <PagedTable
         columns={COLUMNS}
+        rowKey={(it) => it.name}
         empty={
           <Empty title="No policies yet">A policy applies arguments to all queues whose names match its pattern.</Empty>
         }

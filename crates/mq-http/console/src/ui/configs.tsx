@@ -104,6 +104,7 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
       </div>
       <Table
         rows={rows}
+        rowKey={(it) => it.key}
         empty={<Empty title="No configs match">Try a shorter part of the key.</Empty>}
         columns={[
           {

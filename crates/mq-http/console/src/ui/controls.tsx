@@ -41,7 +41,15 @@ export function ParamInput({ name, label, placeholder = label, isInstant, class:
     return () => clearTimeout(timer);
   }, [typed, name, isInstant]);
 
-  const isPending = typed !== undefined && typed.text.trim() !== param(name).trim();
+  // A form may store another spelling of the text, and that may equal the present parameter.
+  useLayoutEffect(() => {
+    const form = input.current?.form;
+    const forget = (): void => setTyped(undefined);
+    form?.addEventListener("submit", forget);
+    return () => form?.removeEventListener("submit", forget);
+  }, []);
+
+  const isPending = !isInstant && typed !== undefined && typed.text.trim() !== param(name).trim();
   const onBlur = ({ relatedTarget: next }: FocusEvent): void => {
     if (isInstant && typed) setParams({ [name]: typed.text });
     const form = input.current?.form;
@@ -60,8 +68,8 @@ export function ParamInput({ name, label, placeholder = label, isInstant, class:
       autocomplete="off"
       autocapitalize="none"
       value={typed?.text ?? param(name)}
-      data-pending={(isPending && !isInstant) || undefined}
-      title={isPending && !isInstant ? "Not applied yet. Press Enter." : undefined}
+      data-pending={isPending || undefined}
+      title={isPending ? "Not applied yet. Press Enter." : undefined}
       onBlur={onBlur}
       onInput={({ currentTarget: { value, form } }) => {
         setTyped({ text: value, over: param(name) });

@@ -43,6 +43,7 @@ interface TableProps<Row> {
   total?: Row;
   sorting?: Sorting;
   pageRows?: number;
+  /** Rows with buttons need it. Otherwise a focused button passes to another row when the order changes. */
   rowKey?: (row: Row) => string;
   selection?: RowSelection<Row>;
 }

@@ -2,10 +2,10 @@
 
 import { api } from "../api";
 import { flag, mqctl } from "../command";
-
 import type { Binding } from "../gen/mq/v1/exchange_service_pb";
 import { setParams } from "../router";
 import { type Field, propose } from "../ui/change";
+import { Notice } from "../ui/states";
 
 const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-delayed-message"];
 
@@ -31,10 +31,12 @@ export function createExchange(virtualHost: string): void {
       mqctl("exchange create", name, flag("--type", type), flag("--arguments", args), hostFlag(virtualHost)),
     run: async ({ name, type, args }, validateOnly) => {
       const request = { virtualHost, exchange: name, type, arguments: args, validateOnly };
-      return { name, ...(await api.exchange.declareExchange(request)) };
+      const { created } = await api.exchange.declareExchange(request);
+      if (!created) throw new Error(`The exchange ${name} already exists.`);
+      return name;
     },
-    done: ({ name, created }) => (created ? `Created the exchange ${name}.` : `The exchange ${name} already exists.`),
-    after: ({ name }) => setParams({ exchange: name }),
+    done: (name) => `Created the exchange ${name}.`,
+    after: (name) => setParams({ exchange: name }),
   });
 }
 
@@ -60,11 +62,15 @@ export function declareQueue(virtualHost: string): void {
     command: ({ name, args }) => mqctl("queue declare", name, flag("--arguments", args), hostFlag(virtualHost)),
     run: async ({ name, args }, validateOnly) => {
       const request = { virtualHost, queue: name, arguments: args, validateOnly };
-      return { name, ...(await api.exchange.declareQueue(request)) };
+      const { created, adoptedTopic } = await api.exchange.declareQueue(request);
+      if (!created) throw new Error(`The queue ${name} already exists.`);
+      return { name, adoptedTopic };
     },
     preview: ({ name, adoptedTopic }) =>
-      adoptedTopic ? `The topic ${name} exists, and the queue will deliver its records.` : undefined,
-    done: ({ name, created }) => (created ? `Created the queue ${name}.` : `The queue ${name} already exists.`),
+      adoptedTopic ? (
+        <Notice tone="warn">The topic {name} exists, and the queue will deliver its records.</Notice>
+      ) : undefined,
+    done: ({ name }) => `Created the queue ${name}.`,
   });
 }
 
@@ -84,7 +90,7 @@ export function setBinding(virtualHost: string, source: string, known?: Binding)
         value: known?.toExchange ? "exchange" : "queue",
       },
       destination: { label: "Name", isRequired: true, value: known?.destination },
-      key: { label: "Routing key", value: known?.routingKey },
+      key: { label: "Routing key", kind: "verbatim", value: known?.routingKey },
       args: { ...argumentsField('{"format": "pdf"}'), isRequired: Boolean(known?.arguments) },
     },
     lacksDryRun: true,
@@ -106,14 +112,19 @@ export function setBinding(virtualHost: string, source: string, known?: Binding)
   });
 }
 
-export function publish(virtualHost: string, exchange: string, routingKey: string): void {
+export function publish(virtualHost: string, exchange: string, routingKey: string, properties: string): void {
   propose({
     title: `Publish to ${exchange}`,
     action: "Publish",
     fields: {
-      key: { label: "Routing key", value: routingKey },
+      key: { label: "Routing key", kind: "verbatim", value: routingKey },
       body: { label: "Body", kind: "lines" },
-      properties: { label: "Properties", kind: "lines", hint: 'JSON, such as {"headers": {"region": "eu"}}' },
+      properties: {
+        label: "Properties",
+        kind: "lines",
+        value: properties,
+        hint: 'JSON, such as {"headers": {"region": "eu"}}',
+      },
     },
     lacksDryRun: true,
     command: ({ key, body, properties }) =>
