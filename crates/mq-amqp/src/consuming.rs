@@ -112,7 +112,7 @@ impl Channel {
             credit: credit(self.deliveries.is_flowing(), requested.no_ack, requested.prefetch),
             lock_ms: lock_ms(client, &queue, arguments)?,
             role: if is_exclusive { Role::Exclusive } else { Role::Subscriber },
-            label: requested.tag.clone(),
+            label: format!("{} {}", client.connection.client_name(), requested.tag),
             priority: priority(&queue, arguments),
             is_auto_ack: requested.no_ack,
             worker: None,
@@ -148,7 +148,7 @@ impl Channel {
         let options = SubscribeOptions {
             role: Role::Holder,
             lock_ms: lock_ms(client, &queue, &Table::default())?,
-            label: "basic.get".to_owned(),
+            label: format!("{} basic.get", client.connection.client_name()),
             ..SubscribeOptions::default()
         };
         let described = client.describe(&queue.name);

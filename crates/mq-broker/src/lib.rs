@@ -85,7 +85,7 @@ pub use session::{
     PromotionOptions, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
     RemotingBroker, RestoreRequest, RetentionEffect, RouteCalls, Samples, ScheduleCalls, ScheduleSet,
     ScheduleState, SelectedConnections, SentJob, SeriesName, ShortHandle, StatsCalls, TopicDiskUse,
-    TransactionCalls, VisibleSchedule, Watcher,
+    TransactionCalls, VisibleSchedule, Watcher, transaction_version,
 };
 pub use weak_list::WeakList;
 

@@ -71,7 +71,7 @@ pub use schedules::{ScheduleCalls, ScheduleSet, ScheduleState, VisibleSchedule};
 pub use standby::{BegunPromotion, BegunStandby, Fencing, PromotionOptions};
 pub use stats::{GroupLags, Samples, SeriesName, StatsCalls};
 pub use timestamps::FoundRecord;
-pub use transactions::{Enlisted, TransactionCalls};
+pub use transactions::{Enlisted, TransactionCalls, transaction_version};
 
 use crate::api::Error;
 use crate::audit::{self, audit_metadata_change, audited};

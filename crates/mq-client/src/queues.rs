@@ -39,6 +39,14 @@ impl Client {
         Ok(records)
     }
 
+    /// Counts dead letters by their cause and reason.
+    pub async fn count_dead_letters(
+        &self,
+        request: v1::CountDeadLettersRequest,
+    ) -> Result<v1::CountDeadLettersResponse, ClientError> {
+        self.query(request, rpc!(queue.count_dead_letters)).await
+    }
+
     /// Settles records, whatever their state. Returns how many were not settled before.
     pub async fn cancel_records(&self, request: v1::CancelRequest) -> Result<i64, ClientError> {
         Ok(self.command(request, rpc!(queue.cancel)).await?.record_count)

@@ -33,7 +33,7 @@ const PROTO_ENVELOPES: &str = "application/connect+proto";
 const END_OF_STREAM: u8 = 2;
 const TIMEOUT: &str = "connect-timeout-ms";
 const TIMEOUT_DIGITS_MAX: usize = 10;
-const CLIENT_ID: &str = "mq-client-id";
+pub(crate) const CLIENT_ID: &str = "mq-client-id";
 
 pub(crate) static DESCRIPTORS: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(mq_proto::FILE_DESCRIPTOR_SET).expect("our own descriptors"));

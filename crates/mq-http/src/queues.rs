@@ -1,5 +1,6 @@
 //! The short routes of a queue's workers: `pull` locks records, and `ack` says what has become of them.
 
+use crate::connect::CLIENT_ID;
 use crate::pieces::Pieces;
 use crate::query::Query;
 use crate::read::WAIT_MS_MAX;
@@ -60,6 +61,11 @@ pub(crate) async fn pull(
         max_wait_ms: query.number("wait_ms", 0..=WAIT_MS_MAX)?,
         lock_ms: query.number("lock_ms", 1..=i32::MAX)?.unwrap_or(0),
     };
+    let mut pull = tonic::Request::new(pull);
+    // Behind a proxy, the name of the connection is that of whichever client has used it first.
+    if let Some(name) = request.headers().get(CLIENT_ID).or_else(|| request.headers().get("user-agent")) {
+        pull.metadata_mut().as_mut().insert(CLIENT_ID, name.clone());
+    }
     body::expect_none(services, request, "a pull has none; limit, wait_ms and lock_ms belong in the query")
         .await?;
     let response = client(services).pull(pull).await?.into_inner();

@@ -11,13 +11,14 @@ pub use crate::store::queues::queue_command::Change;
 pub use crate::store::queues::reply::Reply;
 pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
-    Ack, Acknowledge, Borrow, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard,
-    DiscardCause, DiscardHistory, DiscardRecords, Discards, Ending, Failures, FoundJob, FoundJobs, Item,
-    JobChange, JobName, JobQuery, JobRef, JobResult, JobState, JobStatus, JobStatuses, KeptLock, KeptLocks,
-    KeyRest, KeyRests, Loan, LoanId, LossCause, LostLock, Member, NewJob, NewJobs, OffsetRange, Offsets,
-    Peek, Peeked, Prefetch, PrefetchChange, Presence, Progress, ProvisionalRollback, Pull, Pulled,
-    QueueCommand, QueueCommands, Recall, Request, Resolve, Role, RunningJob, Selection, Session, Status,
-    StoredJob, StoredOutcome, Summary, Token, Tokens, Totals, TtlChange, TtlPeriod, Verdict,
+    Ack, Acknowledge, Borrow, Cause, ConditionalAction, ConditionalChange, ConsumerId, ConsumerSummary,
+    Death, DeathFilter, Deferral, Delivery, Discard, DiscardCause, DiscardHistory, DiscardRecords, Discards,
+    Ending, Failures, FoundJob, FoundJobs, Item, JobChange, JobName, JobQuery, JobRef, JobResult, JobState,
+    JobStatus, JobStatuses, KeptLock, KeptLocks, KeyRest, KeyRests, Loan, LoanId, LossCause, LostLock,
+    Member, NewJob, NewJobs, OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence,
+    Progress, ProvisionalRollback, Pull, Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role,
+    RunningJob, Selection, Session, Status, StoredJob, StoredOutcome, Summary, Token, Tokens, Totals,
+    TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use jobs::{JOB_ID_HEADER, JOBS, PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};

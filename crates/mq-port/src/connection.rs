@@ -114,6 +114,11 @@ impl Connection {
         }
     }
 
+    /// See [`ListedConnection::client_name`].
+    pub fn client_name(&self) -> &str {
+        self.listed.as_ref().map_or("", ListedConnection::client_name)
+    }
+
     /// See [`ListedConnection::show_amqp`].
     pub fn show_amqp(&self, state: mq_broker::AmqpState) {
         if let Some(listed) = &self.listed {

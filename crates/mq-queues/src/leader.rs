@@ -5,6 +5,7 @@
 //! the commit of the ack before it.
 
 mod acks;
+mod conditions;
 mod consumers;
 pub(crate) mod context;
 mod credit;
@@ -34,6 +35,7 @@ mod obstacles;
 mod outcomes;
 mod parked;
 mod permits;
+mod pollers;
 mod pulls;
 mod queue;
 mod retries;
@@ -53,6 +55,7 @@ use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
 use crate::state::jobs::NO_QUEUE;
+use conditions::change_if;
 use context::{Output, PartitionTurn, TurnContext};
 use deferred_locks::DeferredLocks;
 use fullness::Fullness;
@@ -422,8 +425,7 @@ impl Leader {
             self.postponed.push((id, request));
             return Ok(None);
         }
-        let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
-        let at_once = match request.operation.ok_or_else(unknown)? {
+        let at_once = match request.operation.ok_or_else(unknown_request)? {
             Operation::Pull(pull) => return queue.pull(id, pull, context),
             Operation::Acknowledge(acks) => {
                 return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, context))));
@@ -439,6 +441,7 @@ impl Leader {
             }
             Operation::Redrive(which) => return Ok(self.sweeps.redrive(id, queue, which.offsets, context)),
             Operation::Purge(only_dead) => return Ok(self.sweeps.purge(id, queue, only_dead, context)),
+            Operation::ChangeIf(change) => return change_if(id, change, queue, &mut self.sweeps, context),
             Operation::Restart(from) => {
                 queue.restart(Offset(from), context)?;
                 self.opening = Some(context.entry);
@@ -505,6 +508,11 @@ impl Leader {
             queue.abandon(refusal, outputs);
         }
     }
+}
+
+/// The refusal of a request from a broker of a later version.
+fn unknown_request() -> Error {
+    Error::Unimplemented { what: "this request about a queue".to_owned() }
 }
 
 /// The id of the topic's queue that is an AMQP stream.

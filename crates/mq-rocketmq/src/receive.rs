@@ -144,6 +144,7 @@ impl Poll<'_> {
         self.call.budget.follow(queue.topic.partitions.len(), &mut followed)?;
         let credit = Credit { records: self.count as u64, bytes: PULL_BYTES_MAX };
         let all = queues
+            .named(self.call.budget.connection().client_name())
             .pull(&Vec::from_iter(queue.partitions()), credit, self.until - Instant::now(), lock_ms)
             .await?;
         let mut permit = self.memory_for(&all).await;

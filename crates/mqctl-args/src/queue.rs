@@ -24,6 +24,9 @@ pub enum Queue {
     /// List unsettled records without consuming them
     #[command(after_help = examples::PEEK)]
     Peek(QueuePeek),
+    /// Count dead letters by their cause and reason
+    #[command(after_help = examples::REASONS)]
+    Reasons(OneQueue),
     /// Change a queue's configs, creating the queue if necessary
     #[command(after_help = examples::ALTER)]
     Alter(QueueAlter),
@@ -82,6 +85,50 @@ pub struct OnlyPartition {
     pub partition: Option<i32>,
 }
 
+/// The dead letters that a command is limited to.
+#[derive(Clone, Debug, Args)]
+pub struct OnlyDeaths {
+    /// Only dead letters with this cause
+    #[arg(long, value_enum)]
+    pub cause: Option<Cause>,
+    /// Only dead letters with exactly this reason, as queue reasons lists it
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub reason: Option<String>,
+}
+
+/// Why a record is a dead letter.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Cause {
+    /// A consumer has rejected it
+    Rejected,
+    /// It has reached attempts.max
+    Exhausted,
+    /// Its time to live has passed
+    Expired,
+    /// The queue was too long
+    Overflow,
+}
+
+/// The versions that the records of a command must still have.
+#[derive(Clone, Debug, Args)]
+pub struct IfVersions {
+    /// For each offset, the version that queue peek -o wide has shown; records that have changed are skipped
+    #[arg(long = "if-version", value_name = "VERSION", value_delimiter = ',', requires = "offsets")]
+    pub versions: Vec<String>,
+}
+
+/// The time up to which a command applies.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct AsOf {
+    /// Skip records that were locked or have died after this time, e.g. 2027-01-09T15:00:00Z
+    #[arg(long = "as-of", value_name = "TIME", value_parser = time_ms)]
+    pub time_ms: Option<i64>,
+}
+
+fn time_ms(text: &str) -> Result<i64, &'static str> {
+    mq_notation::time::parse_ms(text).ok_or("expected a time such as 2027-01-09T15:00:00Z")
+}
+
 /// `queue peek`.
 #[derive(Debug, Args)]
 pub struct QueuePeek {
@@ -92,6 +139,8 @@ pub struct QueuePeek {
     /// Only records in this state
     #[arg(long, value_enum)]
     pub state: Option<State>,
+    #[command(flatten)]
+    pub deaths: OnlyDeaths,
     /// Begin at this offset
     #[arg(long, value_name = "OFFSET", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub from: i64,
@@ -144,19 +193,32 @@ pub struct QueuePause {
 #[derive(Debug, Args)]
 pub struct QueueRedrive {
     #[command(flatten)]
+    pub records: QueueRecords,
+    #[command(flatten)]
+    pub deaths: OnlyDeaths,
+}
+
+/// The records that `queue redrive` or `queue release` applies to.
+#[derive(Debug, Args)]
+pub struct QueueRecords {
+    #[command(flatten)]
     pub queue: OneQueue,
     #[command(flatten)]
     pub only: OnlyPartition,
     /// Only the records at these offsets; needs -p if the topic has several partitions
     #[arg(long = "offset", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i64).range(0..))]
     pub offsets: Vec<i64>,
+    #[command(flatten)]
+    pub if_versions: IfVersions,
+    #[command(flatten)]
+    pub as_of: AsOf,
 }
 
 /// `queue release`.
 #[derive(Debug, Args)]
 pub struct QueueRelease {
     #[command(flatten)]
-    pub records: QueueRedrive,
+    pub records: QueueRecords,
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub yes: bool,
@@ -176,6 +238,8 @@ pub struct QueueCancel {
     #[arg(long = "offset", value_name = "N", required = true, value_delimiter = ',',
         value_parser = clap::value_parser!(i64).range(0..))]
     pub offsets: Vec<i64>,
+    #[command(flatten)]
+    pub if_versions: IfVersions,
 }
 
 /// `queue recall`.
@@ -194,6 +258,7 @@ pub struct QueueRecall {
 
 /// `queue purge`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("condition").args(["cause", "reason", "time_ms"]).multiple(true).requires("dead"))]
 pub struct QueuePurge {
     #[command(flatten)]
     pub delete: QueueDelete,
@@ -202,6 +267,10 @@ pub struct QueuePurge {
     /// Purge only the dead letters
     #[arg(long)]
     pub dead: bool,
+    #[command(flatten)]
+    pub deaths: OnlyDeaths,
+    #[command(flatten)]
+    pub as_of: AsOf,
 }
 
 /// `queue delete`.

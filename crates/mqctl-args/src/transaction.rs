@@ -30,6 +30,9 @@ pub enum Transaction {
     Abort {
         /// The producer's transactional.id
         id: String,
+        /// Fail unless the transaction still has this version, as transaction describe shows it
+        #[arg(long, value_name = "VERSION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        if_version: Option<String>,
         /// Only show what would be done
         #[arg(long)]
         dry_run: bool,

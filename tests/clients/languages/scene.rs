@@ -153,6 +153,7 @@ impl Scene {
             group: self.topic.into(),
             partition: 0,
             offsets: vec![offset],
+            ..Default::default()
         };
         self.runtime.block_on(self.client.cancel_records(request)).expect("the queue exists");
     }

@@ -4,7 +4,7 @@ use super::arguments::{amqp_arguments, configs, list, quoted, set_and_unset};
 use crate::queueing::QueuePartition;
 use mq_model::controller::{Declare, QueueAction, QueueChange};
 use mq_model::image::{Binding, DeclaredQueue, Exchange, Image, Topic};
-use mq_model::queues::Operation;
+use mq_model::queues::{ConditionalAction, ConditionalChange, Operation};
 use mq_types::TopicId;
 
 pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
@@ -111,6 +111,7 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         Operation::ReleaseLocks(it) => format!("release locks of {}: offsets {}", queue(), list(&it.offsets)),
         Operation::Purge(true) => format!("purge {}: all dead letters", queue()),
         Operation::Purge(false) => format!("purge {}: all waiting records", queue()),
+        Operation::ChangeIf(change) => conditional_change(change, &queue()),
         Operation::Restart(offset) => format!("restart {} at offset {offset}", queue()),
         Operation::Pull(_)
         | Operation::Acknowledge(_)
@@ -130,6 +131,28 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         | Operation::ReportProgress(_)
         | Operation::SetPrefetch(_) => return None,
     })
+}
+
+fn conditional_change(change: &ConditionalChange, queue: &str) -> String {
+    let verb = match change.action() {
+        ConditionalAction::Unknown => "change",
+        ConditionalAction::Settle => "cancel records of",
+        ConditionalAction::Redrive => "redrive",
+        ConditionalAction::ReleaseLocks => "release locks of",
+        ConditionalAction::PurgeDead => "purge dead letters of",
+    };
+    let conditions = [
+        Some(if change.offsets.is_empty() {
+            "all".to_owned()
+        } else {
+            format!("offsets {}", list(&change.offsets))
+        }),
+        (!change.versions.is_empty()).then(|| "if unchanged".to_owned()),
+        change.as_of_ms.map(|at_ms| format!("as of the time {at_ms} ms")),
+        change.filter.cause.map(|_| format!("with the cause {:?}", change.filter.cause())),
+        change.filter.reason.as_ref().map(|reason| format!("with the reason {}", quoted(reason))),
+    ];
+    format!("{verb} {queue}: {}", Vec::from_iter(conditions.into_iter().flatten()).join(", "))
 }
 
 /// The AMQP queue on this topic, as its clients know it.

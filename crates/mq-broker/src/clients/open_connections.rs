@@ -248,6 +248,11 @@ impl ListedConnection {
         }
     }
 
+    /// The name that the client has given itself; empty if it has given none.
+    pub fn client_name(&self) -> &str {
+        self.entry.client_name.get().map_or("", String::as_str)
+    }
+
     /// Shows operators what a connection of AMQP has open.
     pub fn show_amqp(&self, state: response::AmqpState) {
         *self.entry.amqp.lock() = Some(Box::new(state));

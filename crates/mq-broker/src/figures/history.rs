@@ -173,13 +173,16 @@ impl History {
         }
 
         let queues = led_queues(&image, &self.node.views, |_| true);
+        let mut rates = self.queue_rates.lock();
+        *rates = rates.after(&queues, elapsed);
         for queue in queues.iter().filter(|queue| !image.is_exclusive(&image.topics[&queue.topic_id])) {
             let topic = Some(queue.topic_id);
             add(Metric::ReadyRecords, topic, queue.group, queue.sum(|it| it.ready_count) as f64);
             add(Metric::DeadRecords, topic, queue.group, queue.sum(|it| it.dead_count) as f64);
+            for (metric, rate) in rates.of(queue) {
+                add(metric, topic, queue.group, rate);
+            }
         }
-        let mut rates = self.queue_rates.lock();
-        *rates = rates.after(&queues, elapsed);
         sample
     }
 }

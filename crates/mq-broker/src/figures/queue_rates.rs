@@ -4,6 +4,7 @@
 //! Each partition's counters are compared separately. Their sum falls when this broker stops leading one of them, which
 //! could not be told from a new leader that counts from 0.
 
+use crate::figures::history::Metric;
 use crate::figures::metrics::queues::LedQueue;
 use mq_peer::wire::response::QueueTotals;
 use mq_types::QuorumId;
@@ -56,6 +57,16 @@ impl QueueRates {
         let growth = self.growth.entry(name).or_default();
         growth.delivered += grown(before.delivered, counts.delivered);
         growth.accepted += grown(before.accepted, counts.accepted);
+    }
+
+    /// The rates of a queue for the history. Those of 0 are left out, so that an idle queue takes no room there.
+    pub(super) fn of(&self, queue: &LedQueue<'_>) -> impl Iterator<Item = (Metric, f64)> {
+        let name = (queue.topic_id.0.to_vec(), queue.group.to_owned());
+        let growth = self.growth.get(&name).copied().unwrap_or_default();
+        let counts =
+            [(Metric::RecordsDelivered, growth.delivered), (Metric::RecordsAccepted, growth.accepted)];
+        let grown = counts.into_iter().filter(|(_, count)| *count > 0);
+        grown.map(|(metric, count)| (metric, count as f64 / self.elapsed.as_secs_f64()))
     }
 
     /// Gives a queue's flows their rates.

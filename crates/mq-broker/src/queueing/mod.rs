@@ -13,6 +13,7 @@ mod deletion;
 mod discards;
 mod due_messages;
 pub(crate) mod findings;
+mod holder_label;
 mod lock_token;
 mod maintenance;
 mod publisher;
@@ -21,6 +22,7 @@ mod queue;
 mod subscription;
 
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
+pub(crate) use holder_label::holder_label;
 pub use lock_token::LockOrigin;
 pub(crate) use maintenance::Maintenance;
 pub use mq_queues::client::credit::Credit;

@@ -62,10 +62,9 @@ impl Subscription {
             lost: Vec::new(),
             consumer_locks: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
         };
-        let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {
             id: session.parts.queues.new_consumer_id(),
-            label: format!("{label} {}", session.session()).trim().to_owned(),
+            label: super::holder_label(&label, session.session()),
             session,
             runtime: Handle::current(),
             started_at: Instant::now(),

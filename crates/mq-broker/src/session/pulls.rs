@@ -3,7 +3,7 @@
 use super::QueueCalls;
 use super::queues::FAILURE_PAUSE;
 use crate::api::Error;
-use crate::queueing::{Credit, Locked, QueuePartition};
+use crate::queueing::{Credit, Locked, QueuePartition, holder_label};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mq_model::config::QueueConfig;
@@ -24,7 +24,13 @@ struct PassOutcome<'a> {
     throttled: Vec<&'a QueuePartition>,
 }
 
-impl QueueCalls<'_> {
+impl<'call> QueueCalls<'call> {
+    /// Gives the client's name, which operators see with the locks of [`QueueCalls::pull`].
+    #[must_use]
+    pub fn named(self, client_name: &'call str) -> Self {
+        QueueCalls { client_name, ..self }
+    }
+
     /// Chooses whether the locks of [`QueueCalls::pull`] outlast their leader.
     #[must_use]
     pub fn keeping_locks(self, keeps_locks: bool) -> Self {
@@ -173,7 +179,9 @@ impl QueueCalls<'_> {
             }
 
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
-            let pull = Pull { is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
+            let label = holder_label(self.client_name, self.client.session());
+            let pull =
+                Pull { label, is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
             match client.queues().pull_for(of, pull).await {
                 Ok(pulled) if pulled.deliveries.first().is_some_and(|first| first.is_isolated) => {
                     if all.is_empty() {

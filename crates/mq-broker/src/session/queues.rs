@@ -41,6 +41,7 @@ const GAP_READ_BYTES: usize = 64 << 10;
 pub struct QueueCalls<'a> {
     pub(super) client: &'a BrokerSession,
     pub(super) keeps_locks: bool,
+    pub(super) client_name: &'a str,
 }
 
 impl QueueCalls<'_> {

@@ -42,7 +42,7 @@ impl BrokerSession {
 
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
-        QueueCalls { client: self, keeps_locks: false }
+        QueueCalls { client: self, keeps_locks: false, client_name: "" }
     }
 
     /// What was attached to the broker as its exchanges; `None`: nothing of this type is.

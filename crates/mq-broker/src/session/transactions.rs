@@ -175,7 +175,9 @@ impl TransactionCalls<'_> {
     ) -> Result<Producer, Error> {
         self.client.require(Permission::transaction(Write, id))?;
         let successor = if raises_epoch { Some(self.successor_of(producer, is_commit).await?) } else { None };
-        self.call_transaction(id, Action::End(End { producer, is_commit, successor })).await?.try_into()
+        self.call_transaction(id, Action::End(End { producer, is_commit, successor, number: None }))
+            .await?
+            .try_into()
     }
 
     /// After an abort the producer gets a new id. The reason may be a partition that has lost its producer table and
@@ -245,29 +247,43 @@ impl TransactionCalls<'_> {
     }
 
     /// Aborts the open transaction of a transactional id, and fences its producer. Returns the transaction as it was
-    /// before, which may be aborted already.
+    /// before, which may be aborted already. `version` is the [`transaction_version`] that the operator has seen.
     ///
     /// # Errors
-    /// The id is unknown, its last transaction is decided as committed, or its coordinator has no leader.
-    pub async fn abort(self, id: &str, validate_only: bool) -> Result<TransactionDescription, Error> {
+    /// The id is unknown, its last transaction is decided as committed or has another version, or its coordinator has no
+    /// leader.
+    pub async fn abort(
+        self,
+        id: &str,
+        version: Option<&str>,
+        validate_only: bool,
+    ) -> Result<TransactionDescription, Error> {
         self.client.require(Permission::cluster(Alter))?;
         let unknown =
             || Error::InvalidRequest { field: "transactional_id", problem: format!("{id:?} is not known") };
         let found = self.describe(id).await?.ok_or_else(unknown);
         let found = self.client.count_if_error(found)?;
+        if version.is_some() && version != transaction_version(&found.info).as_deref() {
+            let problem = "it has ended since it was shown, and nothing was aborted; describe the transactional id again";
+            let producer_id = found.info.producer.id;
+            return self.client.count_if_error(Err(Error::TransactionNotOpen { producer_id, problem }));
+        }
+
         if self.client.count_if_error(needs_abort(&found.info))? && !validate_only {
             let audit = self.client.begin_audit(|_| Some(audit::abort_transaction(id)));
-            audited(audit, Box::pin(self.fence_and_abort(id, found.info.producer))).await?;
+            audited(audit, Box::pin(self.fence_and_abort(id, &found.info))).await?;
         }
         Ok(found)
     }
 
     /// The coordinator decides, as for the producer's own abort, so a commit that comes first is not split. The successor
     /// fences the producer, which would otherwise go on and commit the second half of its work.
-    async fn fence_and_abort(self, id: &str, producer: Producer) -> Result<(), Error> {
+    async fn fence_and_abort(self, id: &str, seen: &TransactionInfo) -> Result<(), Error> {
+        let producer = seen.producer;
         let successor =
             Some(self.client.with_forwarding().transactions().successor_of(producer, false).await?);
-        self.call_transaction(id, Action::End(End { producer, is_commit: false, successor })).await.map(drop)
+        let end = End { producer, is_commit: false, successor, number: Some(seen.number) };
+        self.call_transaction(id, Action::End(end)).await.map(drop)
     }
 
     /// The producers that this broker's replica of a partition remembers.
@@ -311,7 +327,7 @@ impl TransactionCalls<'_> {
         if let Some(known) = self.find_transactions("", 1, &is_wanted).await?.pop()
             && self.client.count_if_error(needs_abort(&known.info))?
         {
-            self.fence_and_abort(&known.id, known.info.producer).await?;
+            self.fence_and_abort(&known.id, &known.info).await?;
         }
         let marker = Marker { producer, number: Marker::OF_OPERATOR, is_commit: false };
         self.client.call_leader(calls::Mark { quorum: partition.quorum, marker }).await.map(drop)
@@ -326,6 +342,14 @@ impl TransactionCalls<'_> {
         let reply = self.client.parts.transactions.call_transaction(&self.client.caller, id, action).await;
         self.client.count_if_error(reply)
     }
+}
+
+/// Tells the last transaction of a transactional id from its others, before and after its end; `None`: none has begun.
+pub fn transaction_version(info: &TransactionInfo) -> Option<String> {
+    if info.phase() == TransactionPhase::Open {
+        return Some(format!("{}.{}", info.producer.id, info.number));
+    }
+    info.marker.map(|last| format!("{}.{}", last.producer.id, last.number))
 }
 
 /// Whether an operator's abort has anything to do. An error if it would claim an outcome that is not true.

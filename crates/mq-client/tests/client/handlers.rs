@@ -118,7 +118,13 @@ async fn a_queue_consumer_is_told_that_its_record_was_cancelled() {
     let signal = consumer.signal(&token);
     assert_eq!(signal.cause(), None);
 
-    let cancel = v1::CancelRequest { topic: "t".into(), group: "g".into(), partition: 0, offsets: vec![0] };
+    let cancel = v1::CancelRequest {
+        topic: "t".into(),
+        group: "g".into(),
+        partition: 0,
+        offsets: vec![0],
+        ..Default::default()
+    };
     running.client.cancel_records(cancel).await.unwrap();
     assert_eq!(within(signal.raised()).await, SignalCause::Cancelled);
 }

@@ -1,6 +1,7 @@
 //! Queues on one broker: limits, times, priorities, consumers that take turns, an operator's changes, and the bytes that
 //! are stored. The simulator has the changes of leaders.
 
+mod conditions;
 mod copies;
 mod credit;
 mod dead_paths;

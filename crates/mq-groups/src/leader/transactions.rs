@@ -121,7 +121,7 @@ pub(crate) fn enlist_participants(draft: &mut Draft, id: &str, enlist: Enlist) -
 }
 
 pub(crate) fn end_transaction(draft: &mut Draft, id: &str, end: &End) -> Result<Reply, Error> {
-    let End { producer, is_commit, successor } = *end;
+    let End { producer, is_commit, successor, number } = *end;
     if is_commit {
         check_not_of_call(draft, id)?;
     }
@@ -136,6 +136,9 @@ pub(crate) fn end_transaction(draft: &mut Draft, id: &str, end: &End) -> Result<
         check_producer(id, &info, producer)?;
     }
     let not_open = |problem| Err(Error::TransactionNotOpen { producer_id: producer.id, problem });
+    if number.is_some_and(|number| number != info.number) {
+        return not_open("it has ended, and its producer has begun another");
+    }
     match (info.phase(), last_outcome) {
         (Open, _) => info = decided(info, is_commit),
         (_, Some(was_commit)) if was_commit != is_commit => {

@@ -1,6 +1,8 @@
 //! QueueService: workers that lock and acknowledge single records, and what operators do with queues.
 
 pub(super) mod acks;
+mod conditions;
+mod death_counts;
 mod discards;
 pub(super) mod messages;
 mod notices;
@@ -10,6 +12,8 @@ mod start;
 mod stream;
 
 use self::acks::Acks;
+use self::conditions::Conditions;
+use self::death_counts::count_dead_letters;
 use self::pull::pull;
 use self::stream::work;
 use super::admin::page_size;
@@ -24,7 +28,7 @@ use futures::FutureExt;
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
-use mq_broker::queues::{Offsets, Operation, PEEK_ITEMS_MAX, Peek};
+use mq_broker::queues::{DeathFilter, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Selection};
 use mq_broker::{BrokerSession, QueuePartition, ResolvedQueue};
 use mq_port::COPIES;
 use mq_port::grpc::time_left;
@@ -46,9 +50,10 @@ pub(crate) struct Queue;
 service! {
     impl QueueService for Queue;
     work(Streaming<v1::WorkRequest>, client_id) -> Responses<v1::WorkResponse>;
-    pull(v1::PullRequest, time_left) -> v1::PullResponse;
+    pull(v1::PullRequest, time_left, client_id) -> v1::PullResponse;
     acknowledge(v1::AcknowledgeRequest) -> v1::AcknowledgeResponse;
     peek(v1::PeekRequest) -> v1::PeekResponse;
+    count_dead_letters(v1::CountDeadLettersRequest) -> v1::CountDeadLettersResponse;
     cancel(v1::CancelRequest) -> v1::CancelResponse;
     redrive(v1::RedriveRequest) -> v1::RedriveResponse;
     release_locks(v1::ReleaseLocksRequest) -> v1::ReleaseLocksResponse;
@@ -82,42 +87,48 @@ async fn peek(call: &Call, request: v1::PeekRequest) -> Answer<v1::PeekResponse>
     let of =
         call.broker.queues().find(&request.topic, &request.group)?.partition(request.partition.into())?;
     let asked = parse_peek(&request)?;
+    let filter = request.filter.clone().map(messages::death_filter).transpose()?;
     drop(request); // no budget counts it while the call waits
     call.broker.wait_for_quota(Meter::BytesOut).await;
     let bytes_max = call.stream_bytes_max();
-    within_budget(call, bytes_max * COPIES, || read_past_gaps(&call.broker, &of, asked, bytes_max)).await
+    within_budget(call, bytes_max * COPIES, || {
+        read_past_gaps(&call.broker, &of, asked, filter.as_ref(), bytes_max)
+    })
+    .await
 }
 
 async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelResponse> {
-    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
-    let v1::CancelRequest { topic, group, partition, offsets } = request;
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len() + request.versions.len())?;
+    let v1::CancelRequest { topic, group, partition, offsets, versions } = request;
     if offsets.is_empty() {
         return Err(invalid("offsets", "none is named; Purge settles all records").into());
     }
     let cancel = Operation::Settle(parse_offsets(Some(partition), offsets)?);
+    let cancel = Conditions { versions, ..Conditions::default() }.limit(cancel)?;
     Ok(v1::CancelResponse { record_count: change(call, &topic, &group, Some(partition), cancel).await? })
 }
 
 async fn redrive(call: &Call, request: v1::RedriveRequest) -> Answer<v1::RedriveResponse> {
-    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
-    let v1::RedriveRequest { topic, group, partition, offsets } = request;
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len() + request.versions.len())?;
+    let v1::RedriveRequest { topic, group, partition, offsets, versions, as_of, filter } = request;
     let redrive = Operation::Redrive(parse_offsets(partition, offsets)?);
+    let redrive = Conditions { versions, as_of, filter }.limit(redrive)?;
     Ok(v1::RedriveResponse { record_count: change(call, &topic, &group, partition, redrive).await? })
 }
 
 async fn release_locks(call: &Call, request: v1::ReleaseLocksRequest) -> Answer<v1::ReleaseLocksResponse> {
-    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
-    let v1::ReleaseLocksRequest { topic, group, partition, offsets, .. } = request;
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len() + request.versions.len())?;
+    let v1::ReleaseLocksRequest { topic, group, partition, offsets, versions, as_of } = request;
     let release = Operation::ReleaseLocks(parse_offsets(partition, offsets)?);
+    let release = Conditions { versions, as_of, filter: None }.limit(release)?;
 
     Ok(v1::ReleaseLocksResponse { record_count: change(call, &topic, &group, partition, release).await? })
 }
 
 async fn purge(call: &Call, request: v1::PurgeRequest) -> Answer<v1::PurgeResponse> {
-    let v1::PurgeRequest { topic, group, partition, dead } = request;
-    Ok(v1::PurgeResponse {
-        record_count: change(call, &topic, &group, partition, Operation::Purge(dead)).await?,
-    })
+    let v1::PurgeRequest { topic, group, partition, dead, as_of, filter } = request;
+    let purge = Conditions { versions: Vec::new(), as_of, filter }.limit(Operation::Purge(dead))?;
+    Ok(v1::PurgeResponse { record_count: change(call, &topic, &group, partition, purge).await? })
 }
 
 async fn list_queues(call: &Call, request: v1::ListQueuesRequest) -> Answer<v1::ListQueuesResponse> {
@@ -218,6 +229,20 @@ fn parse_offsets(partition: Option<i32>, given: Vec<i64>) -> Result<Offsets, Err
     Ok(Offsets { offsets: offsets? })
 }
 
+/// One partition of a queue, or all.
+fn named_partitions(
+    call: &Call,
+    topic: &str,
+    group: &str,
+    partition: Option<i32>,
+) -> Result<Vec<QueuePartition>, Error> {
+    let queue = call.broker.queues().find(topic, group)?;
+    Ok(match partition {
+        Some(number) => vec![queue.partition(number.into())?],
+        None => queue.partitions().collect(),
+    })
+}
+
 /// Changes one partition or all, and returns the number of records that were changed.
 async fn change(
     call: &Call,
@@ -227,11 +252,7 @@ async fn change(
     operation: Operation,
 ) -> Answer<i64> {
     let broker = &call.broker;
-    let queue = broker.queues().find(topic, group)?;
-    let partitions = match partition {
-        Some(number) => vec![queue.partition(number.into())?],
-        None => queue.partitions().collect(),
-    };
+    let partitions = named_partitions(call, topic, group, partition)?;
     let operation = &operation;
     let counts =
         iter(partitions).map(|of| async move { broker.queues().change(&of, operation.clone()).await });
@@ -240,10 +261,17 @@ async fn change(
 }
 
 fn parse_peek(request: &v1::PeekRequest) -> Result<Peek, Error> {
+    let selection = match (messages::selection(request.state)?, &request.filter) {
+        (selection, None) => selection,
+        (Selection::All | Selection::Dead, Some(_)) => Selection::Dead,
+        (_, Some(_)) => {
+            return Err(invalid("filter", "it applies only to dead letters; omit it or the state"));
+        }
+    };
     Ok(Peek {
         from: not_negative("from_offset", request.from_offset)?,
         items_max: pull::record_count("max_records", request.max_records)?.min(PEEK_ITEMS_MAX.into()) as u32,
-        selection: messages::selection(request.state)?.into(),
+        selection: selection.into(),
     })
 }
 
@@ -252,10 +280,11 @@ async fn read_past_gaps(
     broker: &BrokerSession,
     of: &QueuePartition,
     mut asked: Peek,
+    filter: Option<&DeathFilter>,
     bytes_max: usize,
 ) -> Answer<v1::PeekResponse> {
     for _ in 0..EMPTY_PAGES_MAX_COUNT {
-        let page = read_items(broker, of, asked, bytes_max).await?;
+        let page = read_items(broker, of, asked, filter, bytes_max).await?;
         if !page.records.is_empty() || page.next_offset < 0 {
             return Ok(page);
         }
@@ -269,17 +298,27 @@ async fn read_items(
     broker: &BrokerSession,
     of: &QueuePartition,
     asked: Peek,
+    filter: Option<&DeathFilter>,
     bytes_max: usize,
 ) -> Answer<v1::PeekResponse> {
-    let items_max = asked.items_max as usize;
-    let items = broker.queues().peek(of, asked).await.map_err(counted)?;
-    let last = items.last().filter(|_| items.len() == items_max);
+    // A filter may match few records, so it examines full pages.
+    let items_max = if filter.is_some() { PEEK_ITEMS_MAX } else { asked.items_max };
+    let mut items = broker.queues().peek(of, Peek { items_max, ..asked }).await.map_err(counted)?;
+    let last = items.last().filter(|_| items.len() == items_max as usize);
     let mut next_offset = last.map_or(-1, |last| last.offset.cast_signed() + 1);
     // A gap at the location of a relocated record says nothing about the offsets that follow it in the queue.
     let last_location = last.filter(|last| last.location == last.offset).map(|last| last.location);
 
+    if let Some(filter) = filter {
+        items.retain(|item| item.death.as_ref().is_some_and(|death| filter.matches(death)));
+    }
+
     let (mut records, mut size_bytes) = (Vec::new(), 0);
     for item in items {
+        if records.len() == asked.items_max as usize {
+            next_offset = item.offset.cast_signed();
+            break;
+        }
         let Some(read) = broker.queues().read_queued(of, item.location).await.transpose() else { continue };
         let charge = read.as_ref().map(mq_broker::ReadCharge::of_record).unwrap_or_default();
         let half = broker.halves().handle_of(of, mq_types::Offset(item.offset));

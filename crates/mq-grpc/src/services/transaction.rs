@@ -5,9 +5,9 @@ use super::convert::{from_ms, topic_name, topic_partition};
 use super::describe;
 use crate::call::Call;
 use crate::status::{Answer, bad_page_token, counted};
-use mq_broker::ResolvedPartition;
 use mq_broker::groups::{TopicPartition, TransactionDescription, TransactionInfo, TransactionPhase};
 use mq_broker::image::Image;
+use mq_broker::{ResolvedPartition, transaction_version};
 use mq_proto::v1::transaction_service_server::TransactionService;
 use mq_proto::v1::{self, TransactionState};
 use mq_types::name::check_group_name;
@@ -58,8 +58,9 @@ async fn abort_transaction(
     call: &Call,
     request: v1::AbortTransactionRequest,
 ) -> Answer<v1::AbortTransactionResponse> {
-    let v1::AbortTransactionRequest { transactional_id, validate_only } = request;
-    let before = call.broker.transactions().abort(&transactional_id, validate_only).await;
+    let v1::AbortTransactionRequest { transactional_id, validate_only, version } = request;
+    let version = (!version.is_empty()).then_some(version.as_str());
+    let before = call.broker.transactions().abort(&transactional_id, version, validate_only).await;
     let transaction = Some(transaction(&call.broker.image(), before.map_err(counted)?));
     Ok(v1::AbortTransactionResponse { transaction })
 }
@@ -87,6 +88,7 @@ fn transaction(image: &Image, found: TransactionDescription) -> v1::Transaction 
         |key: TopicPartition| Some(topic_partition(image.topics.get(&key.topic())?, key.partition().0));
     v1::Transaction {
         transactional_id: id,
+        version: transaction_version(&info).unwrap_or_default(),
         state: state(&info).into(),
         producer_id: info.producer.id,
         producer_epoch: info.producer.epoch,

@@ -159,8 +159,8 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         "Acknowledge" => request!(AcknowledgeRequest { group: "g", acks: vec![renew] }),
         "Work" => request!(WorkRequest { action: v1::work_request::Action::Start(start) }),
         "Cancel" => request!(CancelRequest { topic: "t", group: "g", offsets: vec![9] }),
-        "Peek" | "Redrive" | "ReleaseLocks" | "Purge" | "DescribeQueue" | "ExplainQueue"
-        | "ConfigureQueue" | "DeleteQueue" => {
+        "Peek" | "CountDeadLetters" | "Redrive" | "ReleaseLocks" | "Purge" | "DescribeQueue"
+        | "ExplainQueue" | "ConfigureQueue" | "DeleteQueue" => {
             request!(DescribeQueueRequest { topic: "t", group: "g" })
         }
         "Recall" => request!(RecallRequest { topic_partition: partition_of("t", 0) }),

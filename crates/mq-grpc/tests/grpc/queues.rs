@@ -137,8 +137,13 @@ async fn operators_peek_in_pages_and_redrive_cancel_and_purge() {
     assert_eq!(page(2, 2, RecordState::Dead).await, (vec![2], -1));
 
     let (topic, group, mut queues) = (|| "t".to_owned(), || "g".to_owned(), running.queues());
-    let redrive =
-        |partition| v1::RedriveRequest { topic: topic(), group: group(), partition, offsets: vec![1, 5] };
+    let redrive = |partition| v1::RedriveRequest {
+        topic: topic(),
+        group: group(),
+        partition,
+        offsets: vec![1, 5],
+        ..Default::default()
+    };
     assert_refused(
         &queues.redrive(redrive(None)).await.unwrap_err(),
         Code::InvalidArgument,
@@ -146,11 +151,18 @@ async fn operators_peek_in_pages_and_redrive_cancel_and_purge() {
     );
     assert_refused(&queues.redrive(redrive(Some(2))).await.unwrap_err(), Code::NotFound, "UNKNOWN_PARTITION");
     assert_eq!(queues.redrive(redrive(Some(0))).await.unwrap().into_inner().record_count, 1);
-    let cancel = v1::CancelRequest { topic: topic(), group: group(), partition: 0, offsets: vec![0, 5, 99] };
+    let cancel = v1::CancelRequest {
+        topic: topic(),
+        group: group(),
+        partition: 0,
+        offsets: vec![0, 5, 99],
+        ..Default::default()
+    };
     assert_eq!(queues.cancel(cancel).await.unwrap().into_inner().record_count, 2);
     assert_eq!(running.counts("t").await, [3, 0, 0, 1]);
     for (dead, count, left) in [(false, 4, [0, 0, 0, 1]), (true, 1, [0; 4])] {
-        let purge = v1::PurgeRequest { topic: topic(), group: group(), partition: None, dead };
+        let purge =
+            v1::PurgeRequest { topic: topic(), group: group(), partition: None, dead, ..Default::default() };
         assert_eq!(queues.purge(purge).await.unwrap().into_inner().record_count, count);
         assert_eq!(running.counts("t").await, left);
     }
@@ -328,5 +340,48 @@ async fn an_ack_with_a_delay_that_its_action_cannot_honour_is_refused() {
         assert_refused(&refused.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
     }
     assert_eq!(running.counts("t").await, [0, 1, 0, 0]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn dead_letters_are_counted_and_listed_by_reason_across_pages() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["timeout"; 1_003]).await;
+    let all = running.pull("t", 1_003).await;
+    let reject = |reason: &str, which| v1::Ack { reason: reason.into(), ..ack(AckAction::Reject, which) };
+    running.acknowledge(vec![reject("invalid", &all[..1_001]), reject("timeout", &all[1_001..])]).await;
+
+    let request = v1::CountDeadLettersRequest { topic: "t".into(), group: "g".into(), ..Default::default() };
+    let found = running.queues().count_dead_letters(request).await.unwrap().into_inner();
+    let counts = Vec::from_iter(found.counts.iter().map(|it| (&*it.reason, it.count)));
+    assert_eq!(counts, [("invalid", 1_001), ("timeout", 2)]);
+    assert_eq!((found.other_count, found.incomplete_partitions.len()), (0, 0));
+
+    let filter = Some(v1::DeathFilter { reason: Some("timeout".into()), ..Default::default() });
+    for (from_offset, expected) in [(0, (1_001, 1_002)), (1_002, (1_002, -1))] {
+        let request =
+            v1::PeekRequest { from_offset, max_records: 1, filter: filter.clone(), ..Default::default() };
+        let page = running.peek(request).await;
+        assert_eq!((page.records.len(), (page.records[0].offset, page.next_offset)), (1, expected));
+    }
+
+    let mut queues = running.queues();
+    let purge = v1::PurgeRequest { topic: "t".into(), group: "g".into(), filter, ..Default::default() };
+    assert_refused(&queues.purge(purge).await.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
+    for (offsets, version) in [(vec![], "1f"), (vec![0, 1], "1f"), (vec![0], "")] {
+        let versions = vec![version.to_owned()];
+        let redrive = v1::RedriveRequest {
+            topic: "t".into(),
+            group: "g".into(),
+            partition: Some(0),
+            offsets,
+            versions,
+            ..Default::default()
+        };
+        assert_refused(&queues.redrive(redrive).await.unwrap_err(), Code::InvalidArgument, "INVALID_REQUEST");
+    }
+    assert_eq!(running.counts("t").await, [0, 0, 0, 1_003]);
+    drop(queues);
     running.stop().await;
 }

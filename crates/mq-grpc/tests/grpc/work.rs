@@ -238,8 +238,13 @@ async fn a_busy_worker_learns_of_lost_locks_on_any_broker_and_after_resuming() {
             Worker::open(running, |start| start.session_id.clone_from(&session_id)).await.unwrap();
         let held = worker.locked().await.deliveries;
 
-        let cancel =
-            v1::CancelRequest { topic: "t".into(), group: "g".into(), partition: 0, offsets: vec![offset] };
+        let cancel = v1::CancelRequest {
+            topic: "t".into(),
+            group: "g".into(),
+            partition: 0,
+            offsets: vec![offset],
+            ..Default::default()
+        };
         brokers[0].queues().cancel(cancel).await.unwrap();
         assert_eq!(worker.next().await, Ok(lost(&held, v1::LossCause::Cancelled)));
 

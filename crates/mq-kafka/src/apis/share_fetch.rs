@@ -144,7 +144,8 @@ impl Fetch<'_> {
             let began = Instant::now();
             if credit.records > 0 && !from.is_empty() {
                 let broker = self.call.broker.waiting_for_leaders(LEADERS_WAIT);
-                match broker.queues().pull(from, credit, wait, 0).await {
+                let queues = broker.queues().named(self.call.budget.connection().client_name());
+                match queues.pull(from, credit, wait, 0).await {
                     Ok(locked) => self.read(locked).await,
                     Err(error) => {
                         let refusal = Refusal::from(error);

@@ -1,6 +1,8 @@
 //! Requests to the leader of a partition about one of its queues. They are their own format between brokers.
 
-use super::{Ack, Offsets, Operation, Presence, Request, Role, Token, Verdict};
+use super::{
+    Ack, ConditionalChange, Death, DeathFilter, Offsets, Operation, Presence, Request, Role, Token, Verdict,
+};
 use mq_types::Offset;
 
 /// For how long a leader keeps a consumer and its locks after its last pull has arrived, in ms.
@@ -56,6 +58,26 @@ impl Request {
             Some(Operation::QueryJobs(query)) => query.wait_ms > 0,
             operation => matches!(operation, Some(Operation::Pull(_))),
         }
+    }
+}
+
+impl DeathFilter {
+    /// True if the death has the cause and the reason that the filter names.
+    pub fn matches(&self, death: &Death) -> bool {
+        self.cause.is_none_or(|cause| cause == death.cause)
+            && self.reason.as_ref().is_none_or(|reason| *reason == death.reason)
+    }
+}
+
+impl ConditionalChange {
+    /// True if the death meets the conditions other than the version.
+    pub fn covers_death(&self, death: &Death) -> bool {
+        self.filter.matches(death) && self.covers_time(death.at_ms)
+    }
+
+    /// True if a lock or a death of this time is not later than what the operator has seen.
+    pub fn covers_time(&self, at_ms: i64) -> bool {
+        self.as_of_ms.is_none_or(|as_of_ms| at_ms <= as_of_ms)
     }
 }
 

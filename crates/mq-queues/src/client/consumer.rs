@@ -350,7 +350,7 @@ impl<W> Consumer<W> {
         presence.is_interrupted = presence.has_left() && (is_broker_stopping || has_lost_leader);
         // A client that leaves after it has finished one record may only have prefetched the next.
         presence.has_other_records = has_other_feeds || (presence.has_left() && self.received_count > 1);
-        Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..*pull }
+        Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..pull.clone() }
     }
 
     fn is_worker(&self) -> bool {

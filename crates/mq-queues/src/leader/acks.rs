@@ -194,7 +194,8 @@ impl Queue {
             self.claimed.insert(offset.alone());
         }
         if is_valid {
-            self.hold(offset, Hold::Locked(lock), context);
+            let taken_at_ms = self.lock_of(lock.token).and_then(|known| known.taken_at_ms);
+            self.hold(offset, Hold::Locked(Lock { taken_at_ms, ..lock }), context);
         }
         is_valid
     }

@@ -13,6 +13,11 @@ pub(super) struct DeathTimes {
 }
 
 impl DeathTimes {
+    /// A time that no death so far is later than.
+    pub(super) fn bound_ms(&self, wall_ms: i64) -> i64 {
+        self.at_ms.max(wall_ms)
+    }
+
     /// The time for the next death. Records that die by ascending offset share one, and so stay one run of the backlog.
     pub(super) fn next(&mut self, offset: Offset, wall_ms: i64) -> i64 {
         let is_descending = offset < self.offset && !mq_types::planted!("deaths_ordered_by_offset");

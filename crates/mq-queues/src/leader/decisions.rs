@@ -23,6 +23,8 @@ impl Leader {
                 context.results_bytes >= ENTRY_RESULTS_BYTES_MAX
                     && acks.acks.iter().any(|ack| !ack.results.is_empty())
             }
+            // The state still shows the deaths that a redrive on its way will end.
+            Some(Operation::ChangeIf(_)) => self.sweeps.is_redriving(),
             // The recall on its way may be an earlier attempt of this one, which has come in time.
             Some(Operation::Recall(Recall { offset, .. })) => {
                 self.opening.is_some() || self.recalling.contains_key(&Offset(offset))

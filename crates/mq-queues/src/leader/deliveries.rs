@@ -34,7 +34,10 @@ pub(super) fn deliver(
     let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
     let identity = consumer.map(Consumer::identity);
     let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
+    let taken_at_ms = Some(context.now.wall_ms);
     let locked = |delivery: &Delivery| Lock {
+        label: pull.label,
+        taken_at_ms,
         size_bytes: delivery.size_bytes,
         is_suspect: delivery.further_attempt > 0,
         is_kept: pull.keeps_locks,

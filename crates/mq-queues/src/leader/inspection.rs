@@ -1,5 +1,6 @@
 //! What a leader tells about a queue: its counts, its consumers and its records.
 
+use super::conditions::version_of;
 use super::context::TurnContext;
 use super::obstacles;
 use super::queue::Queue;
@@ -37,6 +38,7 @@ pub(super) fn summary_of(queue: &mut Queue, context: &TurnContext<'_>) -> Summar
         committed_count: backlog.committed_count(),
         wanted_filter: None,
         expects_deaths: false,
+        as_of_ms: None,
         trimmed_count: backlog.trimmed_count,
         oldest_offset: backlog.first().min(end).0,
         oldest_appended_at_ms: oldest
@@ -87,6 +89,7 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
         discards: context.backlog(queue.id).discards.encode(DISCARDS_LISTED_MAX_COUNT),
         expects_deaths: context.applied < queue.last_death
             || queue.may_drop_below(context.offsets.end, context),
+        as_of_ms: Some(queue.death_times.bound_ms(context.now.wall_ms)),
         ..summary
     }
 }
@@ -129,7 +132,10 @@ pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>
         _ => vec![asked],
     };
     let runs = searched.into_iter().flat_map(|offsets| context.backlog(queue.id).within(offsets));
-    let label = |lock: &Lock| queue.consumers.owner(lock.owner).map(|it| it.label.clone());
+    let label = |lock: &Lock| match queue.consumers.owner(lock.owner) {
+        Some(consumer) => Some(consumer.label.clone()),
+        None => queue.pollers.label(lock.label?).map(str::to_owned),
+    };
     let selected = runs
         .flat_map(|(run, status)| select(queue, run, status, selection, context).map(move |at| (at, status)));
     let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {
@@ -143,6 +149,8 @@ pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>
                 .map(|due_ms| if status.is_committed { context.now.wall_ms } else { due_ms }),
             death: status.death.as_deref().cloned(),
             holder: lock.map(|lock| label(lock).unwrap_or_default()),
+            locked_at_ms: lock.and_then(|lock| lock.taken_at_ms),
+            version: version_of(queue.id, offset, lock, status.death.as_deref()),
         }
     });
     Peeked { items: items.collect() }

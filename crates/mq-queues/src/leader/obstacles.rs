@@ -2,6 +2,7 @@
 
 use super::context::TurnContext;
 use super::queue::{Queue, ScanPause};
+use super::taken::Lock;
 use mq_model::queues::LEASE_MS;
 use mq_types::Offset;
 
@@ -200,6 +201,8 @@ fn lack_of_room(queue: &Queue, context: &TurnContext<'_>) -> Option<&'static str
         None
     } else if queue.consumers.subscribers_count > 0 {
         Some("its consumers have reached their prefetch limit, or are reading slowly or throttled by a quota")
+    } else if has_busy_poller(queue, context) {
+        Some("its workers poll for records, and are busy with earlier ones")
     } else if queue.config.throttle.rate.is_some() {
         Some(
             "no consumer asks for records here; under rate.max, polling consumers ask one partition at a time",
@@ -207,6 +210,14 @@ fn lack_of_room(queue: &Queue, context: &TurnContext<'_>) -> Option<&'static str
     } else {
         Some("no consumer asks for records")
     }
+}
+
+/// True if a worker that is no subscriber holds a record, or has just asked for one.
+fn has_busy_poller(queue: &Queue, context: &TurnContext<'_>) -> bool {
+    let is_held = |lock: &Lock| {
+        !lock.is_excused && queue.consumers.owner(lock.owner).is_none_or(|it| it.detached_by.is_none())
+    };
+    queue.pollers.has_recent_poll(context.now_ms()) || queue.taken.locks().any(is_held)
 }
 
 fn isolating(queue: &Queue) -> Option<String> {

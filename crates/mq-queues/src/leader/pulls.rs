@@ -99,9 +99,18 @@ impl Queue {
         }
         let last_return =
             if mq_types::planted!("returned_record_overtaken") { Index(0) } else { self.last_return };
+
+        if records_max > 0 && (consumer.is_none() || is_of_holder) {
+            self.pollers.note_poll(context.now_ms());
+        }
+        let of_locks = self.taken.locks().filter_map(|lock| lock.label);
+        let used = of_locks.chain(self.pulls.iter().filter_map(|waiting| waiting.label));
+        let label = self.pollers.id_of(&pull.label, self.taken.len() + self.pulls.len(), used);
+
         self.pulls.add(WaitingPull {
             id,
             consumer,
+            label,
             priority,
             is_of_holder,
             has_local_rival,

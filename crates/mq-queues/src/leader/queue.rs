@@ -14,6 +14,7 @@ use super::lookahead::{Known, Lookahead};
 use super::outcomes::Forgetting;
 use super::parked::Parked;
 use super::permits::Permits;
+use super::pollers::Pollers;
 use super::retries::Retries;
 use super::taken::{Hold, Lock, Outcome, TakenRecord, TakenRecords};
 use super::wait_clock::WaitClock;
@@ -76,6 +77,7 @@ pub(super) struct Queue {
     pub(super) sorting: VecDeque<(Index, Offset)>,
     pub(super) consumers: Consumers,
     pub(super) pulls: WaitingPulls,
+    pub(super) pollers: Pollers,
     pub(super) credit: FreeCredit,
     pub(super) retries: Retries,
     pub(super) lender: Lender,
@@ -120,7 +122,7 @@ pub(super) struct Queue {
     pub(super) has_more_to_pass_on: bool,
     /// See [`mq_model::queues::Summary::inherited_committed_count`].
     pub(super) inherited_committed_count: u64,
-    death_times: DeathTimes,
+    pub(super) death_times: DeathTimes,
     pub(super) used_at_ms: u64,
     /// When the queue last had a subscriber; `None`: never.
     pub(super) subscribed_at_ms: Option<u64>,
@@ -156,6 +158,7 @@ impl Queue {
             sorting: VecDeque::new(),
             consumers: Consumers::default(),
             pulls: WaitingPulls::default(),
+            pollers: Pollers::default(),
             credit: FreeCredit::default(),
             retries: Retries::default(),
             lender: if is_inherited { Lender::succeeding(context.steady_ms) } else { Lender::default() },

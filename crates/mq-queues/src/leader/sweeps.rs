@@ -9,7 +9,7 @@
 use super::context::{Output, PREPARATION_MS_MAX, TurnContext};
 use super::queue::Queue;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
-use mq_model::queues::Reply;
+use mq_model::queues::{ConditionalAction, ConditionalChange, Reply};
 use mq_types::{Index, Offset};
 use std::ops::Range;
 
@@ -34,6 +34,8 @@ struct Sweep {
     id: RequestId,
     queue: u64,
     kind: SweepKind,
+    /// Limits the sweep to some dead letters.
+    condition: Option<ConditionalChange>,
     /// The offsets that no step has covered. They end where the partition did when the request arrived.
     rest: Range<Offset>,
     /// The time after which the first step waits no longer.
@@ -58,15 +60,25 @@ impl Sweep {
         let runs_count = STEP_FACTOR * context.limits.lookahead_records_max;
         let first_left = context.backlog(queue.id).within(self.rest.clone()).nth(runs_count);
         let until = first_left.map_or(self.rest.end, |(run, _)| run.start);
-        self.changed_count += match self.kind {
-            SweepKind::Purge { only_dead } => queue.purge(self.rest.start..until, only_dead, context),
-            SweepKind::Redrive => queue.redrive(self.rest.start..until, context),
-        };
+        for offsets in self.selected(self.rest.start..until, queue.id, context) {
+            self.changed_count += match self.kind {
+                SweepKind::Purge { only_dead } => queue.purge(offsets, only_dead, context),
+                SweepKind::Redrive => queue.redrive(offsets, context),
+            };
+        }
         self.rest.start = until;
-        self.last_step = Some(context.entry);
 
-        // The next step waits for this entry, which must exist even if the step has found nothing to change.
-        assert!(self.rest.is_empty() || !context.commands.is_empty(), "a step proposes a command");
+        // A step whose condition has selected nothing has no entry for the next step to wait for.
+        self.last_step = Some(if context.commands.is_empty() { context.applied } else { context.entry });
+    }
+
+    /// The parts of a step's offsets that meet the condition.
+    fn selected(&self, offsets: Range<Offset>, queue: u64, context: &TurnContext<'_>) -> Vec<Range<Offset>> {
+        let Some(condition) = &self.condition else { return vec![offsets] };
+        let runs = context.backlog(queue).within(offsets);
+        runs.filter(|(_, status)| status.death.as_deref().is_some_and(|death| condition.covers_death(death)))
+            .map(|(run, _)| run)
+            .collect()
     }
 }
 
@@ -93,10 +105,13 @@ impl Sweeps {
         context: &mut TurnContext<'_>,
     ) -> Option<Reply> {
         if offsets.is_empty() {
-            return self.begin(id, queue, SweepKind::Redrive, context);
+            return self.begin(id, queue, SweepKind::Redrive, None, context);
         }
-        self.redriving = Some(context.entry);
-        Some(Reply::Changed(queue.redrive_named(offsets, context)))
+        let count = queue.redrive_named(offsets, context);
+        if !context.commands.is_empty() {
+            self.redriving = Some(context.entry);
+        }
+        Some(Reply::Changed(count))
     }
 
     /// Begins a purge. Returns the reply if it is finished.
@@ -107,7 +122,20 @@ impl Sweeps {
         only_dead: bool,
         context: &mut TurnContext<'_>,
     ) -> Option<Reply> {
-        self.begin(id, queue, SweepKind::Purge { only_dead }, context)
+        self.begin(id, queue, SweepKind::Purge { only_dead }, None, context)
+    }
+
+    /// Begins to redrive or purge the dead letters that meet the conditions. Returns the reply if it is finished.
+    pub(super) fn change_if(
+        &mut self,
+        id: RequestId,
+        queue: &mut Queue,
+        change: ConditionalChange,
+        context: &mut TurnContext<'_>,
+    ) -> Option<Reply> {
+        let is_redrive = change.action() == ConditionalAction::Redrive;
+        let kind = if is_redrive { SweepKind::Redrive } else { SweepKind::Purge { only_dead: true } };
+        self.begin(id, queue, kind, Some(change), context)
     }
 
     /// Begins a sweep. Returns its reply if one step has finished it.
@@ -116,12 +144,14 @@ impl Sweeps {
         id: RequestId,
         queue: &mut Queue,
         kind: SweepKind,
+        condition: Option<ConditionalChange>,
         context: &mut TurnContext<'_>,
     ) -> Option<Reply> {
         self.unfinished.push(Sweep {
             id,
             queue: queue.id,
             kind,
+            condition,
             rest: Offset(0)..context.offsets.end,
             deadline_ms: context.now_ms() + PREPARATION_MS_MAX,
             last_step: None,
@@ -168,7 +198,7 @@ impl Sweeps {
             return None;
         }
         sweep.step(queue, context);
-        if sweep.kind == SweepKind::Redrive {
+        if sweep.kind == SweepKind::Redrive && !context.commands.is_empty() {
             self.redriving = Some(context.entry);
         }
         if !sweep.rest.is_empty() {

@@ -2,6 +2,7 @@
 //! that a command on its way will change.
 
 use super::lookahead::Known;
+use super::pollers::LabelId;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_model::queues::{Change, Deferral, Token};
 use mq_types::{BrokerId, Index, Offset};
@@ -27,6 +28,10 @@ pub(super) enum Owner {
 pub(super) struct Lock {
     pub(super) token: Token,
     pub(super) owner: Owner,
+    /// Who an anonymous owner is.
+    pub(super) label: Option<LabelId>,
+    /// In ms since the Unix epoch; `None` for a lock of an earlier leader.
+    pub(super) taken_at_ms: Option<i64>,
     pub(super) expires_ms: u64,
     /// What the record takes of its consumer's prefetch; 0 for a lock of an earlier leader.
     pub(super) size_bytes: u32,
@@ -44,6 +49,8 @@ impl Lock {
         Lock {
             token,
             owner,
+            label: None,
+            taken_at_ms: None,
             expires_ms,
             size_bytes: 0,
             is_excused: false,

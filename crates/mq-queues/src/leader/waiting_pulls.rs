@@ -1,5 +1,6 @@
 //! The pulls that wait at a queue, with indexes, so that a turn need not look at those of all idle consumers.
 
+use super::pollers::LabelId;
 use mq_model::api::RequestId;
 use mq_model::queues::ConsumerId;
 use mq_types::{BrokerId, Index, Offset};
@@ -11,6 +12,8 @@ use std::ops::RangeInclusive;
 pub(super) struct WaitingPull {
     pub(super) id: RequestId,
     pub(super) consumer: Option<ConsumerId>,
+    /// Who its caller is, if it has no consumer.
+    pub(super) label: Option<LabelId>,
     pub(super) priority: i32,
     /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
     pub(super) is_of_holder: bool,

@@ -54,11 +54,18 @@ Examples:
   mqctl queue resume jobs workers
   mqctl queue resume jobs workers -o json";
 
+pub(crate) const REASONS: &str = "\
+Examples:
+  mqctl queue reasons jobs workers
+  mqctl queue reasons jobs workers -o json
+
+To act on one row, pass its --cause and --reason to mqctl queue peek, redrive or purge --dead.";
+
 pub(crate) const REDRIVE: &str = "\
 Examples:
   mqctl queue redrive jobs workers
   mqctl queue redrive jobs workers -p 2 --offset 17,18
-  mqctl queue redrive jobs workers -o json
+  mqctl queue redrive jobs workers --reason timeout -o json
 
 Redriving resets the records' attempt counts. To list dead letters, run mqctl queue peek --state dead.
 To list recently discarded records, run mqctl explain queue.";

@@ -48,6 +48,7 @@ mod queue;
 mod queue_change;
 mod queue_explain;
 mod queue_pause;
+mod queue_reasons;
 mod quota;
 mod schedule;
 mod schedule_change;
@@ -183,6 +184,7 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::List { topic, .. } => queue::list(session, topic).await,
         Queue::Describe(args) => queue::describe(session, args).await,
         Queue::Peek(args) => queue::peek(session, args).await,
+        Queue::Reasons(args) => queue_reasons::run(session, args).await,
         Queue::Alter(args) => queue_change::alter(session, args).await,
         Queue::Pause(args) => queue_pause::pause(session, args).await,
         Queue::Resume(args) => queue_pause::resume(session, args).await,

@@ -9,7 +9,7 @@ use mq_client::{
 };
 use mq_types::printable::printable;
 
-use super::{cluster::age_text, topic::config_table};
+use super::{cluster::age_text, queue_reasons::filter_of, topic::config_table};
 use crate::{
     cli::queue::{OneQueue, QueuePeek, State},
     exit::usage,
@@ -88,10 +88,13 @@ pub(super) async fn list(session: &Session, topic: Option<String>) -> anyhow::Re
     let queues = session.call(session.client.list_queues(topic.as_deref())).await?;
     let names = Vec::from_iter(queues.into_iter().map(|queue| (queue.topic, queue.group)));
     let summaries = summaries(session, &names).await?;
+    let has_amqp_names =
+        summaries.iter().any(|it| it.amqp_name.as_ref().is_some_and(|name| *name != it.topic));
     session.output.print(&summaries, |_| {
         let table = Table::of(&summaries).column("TOPIC", |it| &it.topic).column("GROUP", |it| &it.group);
         with_counts(table, |queue| (queue.counts, queue.unavailable_partition_count == 0))
             .column("CONSUMERS", |queue| queue.consumer_count)
+            .column_if(has_amqp_names, "AMQP NAME", |queue| or_dash(queue.amqp_name.as_ref()))
             .text()
     })
 }
@@ -119,6 +122,10 @@ pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Resul
     session.output.print(&found, |wide| {
         let mut parts =
             vec![format!("topic  {}\ngroup  {}", found.summary.topic, printable(&found.summary.group))];
+        if let Some((name, host)) = found.summary.amqp_name.as_ref().zip(found.summary.virtual_host.as_ref())
+        {
+            parts.push(format!("AMQP clients know it as {name:?} in vhost {host:?}"));
+        }
         parts.push(partitions_text(&found.partitions, wide));
         let notes = found.partitions.iter().filter_map(|of| {
             let note = of.error.as_ref().or(of.obstacle.as_ref())?;
@@ -167,6 +174,7 @@ pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<(
             from_offset: args.from,
             max_records: 0,
             state: state.into(),
+            filter: filter_of(args.deaths.clone()),
         };
         let records =
             session.call(session.client.peek(request, args.count.saturating_add(1) - found.len())).await?;
@@ -230,6 +238,7 @@ pub(super) fn records_text(records: &[Queued<'_>], wide: bool) -> String {
         .column("DETAIL", |it| or_dash(detail(it)))
         .column("VALUE", |it| or_dash(it.record.as_ref().and_then(|record| record.value.map(beginning))))
         .column_if(wide, "KEY", |it| or_dash(it.record.as_ref().and_then(|record| record.key.map(beginning))))
+        .column_if(wide, "VERSION", |it| or_dash(it.version))
         .text()
 }
 
@@ -242,7 +251,11 @@ fn detail(queued: &Queued<'_>) -> Option<String> {
         Some(reason) => format!("{cause}: {reason}"),
         None => cause.to_owned(),
     });
-    queued.error.or(queued.holder).map(str::to_owned).or(death).or(due)
+    let holder = queued.holder.map(|holder| match queued.locked_at_ms {
+        Some(at_ms) => format!("{holder} for {}", age_text(Timestamp::now().as_millisecond() - at_ms)),
+        None => holder.to_owned(),
+    });
+    queued.error.map(str::to_owned).or(holder).or(death).or(due)
 }
 
 fn beginning(bytes: &[u8]) -> String {

@@ -2,19 +2,21 @@
 
 use anyhow::bail;
 use mq_client::v1::{
-    CancelRequest, ConfigureQueueRequest, PurgeRequest, RecallRequest, RedriveRequest, ReleaseLocksRequest,
-    TopicPartition,
+    CancelRequest, ConfigureQueueRequest, CountDeadLettersRequest, PurgeRequest, RecallRequest,
+    RedriveRequest, ReleaseLocksRequest, TopicPartition,
 };
+use mq_notation::time::timestamp_of_ms;
 
 use super::{
     deletions,
     queue::{find, group_of, groups_on, route_text, warn_of_similar_queue},
+    queue_reasons::{self, filter_of},
     topic::config_table,
 };
 use crate::{
     cli::queue::{
-        OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRecall, QueueRedrive,
-        QueueRelease,
+        OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRecall, QueueRecords,
+        QueueRedrive, QueueRelease,
     },
     exit::usage,
     json::{
@@ -62,29 +64,46 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
 
 /// `queue redrive`.
 pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Result<()> {
+    let QueueRedrive { records: args, deaths } = args;
     let queue = find(session, &args.queue).await?.summary;
     let partition = match args.offsets.is_empty() {
         true => args.only.partition,
         false => Some(partition_of_offsets(&queue, args.only)?),
     };
     let (topic, group) = (queue.topic.clone(), queue.group.clone());
-    let request = RedriveRequest { topic, group, partition, offsets: args.offsets };
+    let versions_count = args.if_versions.versions.len();
+    let request = RedriveRequest {
+        topic,
+        group,
+        partition,
+        offsets: args.offsets,
+        versions: args.if_versions.versions,
+        as_of: args.as_of.time_ms.map(timestamp_of_ms),
+        filter: filter_of(deaths),
+    };
     let count = session.call(session.client.redrive(request)).await?;
+    check_unchanged(versions_count, count, "redriven")?;
     report(session, &queue, false, count, &format!("made {} ready again", counted(count, "dead letter")))
 }
 
 /// `queue release`.
 pub(super) async fn release(session: &Session, args: QueueRelease) -> anyhow::Result<()> {
-    let QueueRelease { records: QueueRedrive { queue, only, offsets }, yes, dry_run } = args;
+    let QueueRelease { records: QueueRecords { queue, only, offsets, if_versions, as_of }, yes, dry_run } =
+        args;
+    let versions_count = if_versions.versions.len();
     let found = find(session, &queue).await?;
     let queue = &found.summary;
-    let mut request = ReleaseLocksRequest::default();
+    let mut request = ReleaseLocksRequest {
+        versions: if_versions.versions,
+        as_of: as_of.time_ms.map(timestamp_of_ms),
+        ..Default::default()
+    };
     request.topic.clone_from(&queue.topic);
     request.group.clone_from(&queue.group);
 
     if offsets.is_empty() {
         let expected = counts_to_confirm(&found, only.partition, "nothing was released")?.locked_count;
-        let locks = counted(expected, "lock");
+        let locks = format!("{}{}", bound_text(as_of.time_ms), counted(expected, "lock"));
         if dry_run {
             return report(session, queue, true, expected, &format!("would release {locks}"));
         }
@@ -94,12 +113,14 @@ pub(super) async fn release(session: &Session, args: QueueRelease) -> anyhow::Re
         );
         session.confirm(&question, yes, "nothing was released")?;
         request.partition = only.partition;
+        request.as_of = request.as_of.or(counted_at_ms(&found, only.partition).map(timestamp_of_ms));
     } else {
         request.partition = Some(partition_of_offsets(queue, only)?);
         request.offsets = offsets;
     }
 
     let count = session.call(session.client.release_locks(request)).await?;
+    check_unchanged(versions_count, count, "released")?;
     report(session, queue, false, count, &format!("released {}", counted(count, "lock")))
 }
 
@@ -131,8 +152,11 @@ pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Resu
     let queue = find(session, &args.queue).await?.summary;
     let (topic, group, named_count) = (queue.topic.clone(), queue.group.clone(), args.offsets.len() as u64);
     let partition = partition_of_offsets(&queue, args.only)?;
-    let request = CancelRequest { topic, group, partition, offsets: args.offsets };
+    let versions_count = args.if_versions.versions.len();
+    let request =
+        CancelRequest { topic, group, partition, offsets: args.offsets, versions: args.if_versions.versions };
     let count = session.call(session.client.cancel_records(request)).await?;
+    check_unchanged(versions_count, count, "cancelled")?;
     report(session, &queue, false, count, &format!("cancelled {count} of {}", counted(named_count, "record")))
 }
 
@@ -151,23 +175,39 @@ pub(super) async fn recall(
 
 /// `queue purge`.
 pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result<()> {
-    let QueuePurge { delete: QueueDelete { queue, yes, dry_run }, only: OnlyPartition { partition }, dead } =
-        args;
+    let QueuePurge { delete: QueueDelete { queue, yes, dry_run }, only, dead, deaths, as_of } = args;
+    let OnlyPartition { partition } = only;
     let found = find(session, &queue).await?;
     let queue = &found.summary;
-    let counts = counts_to_confirm(&found, partition, "nothing was purged")?;
-    let (expected, noun) = match dead {
-        true => (counts.dead_count, "dead letter"),
-        false => (counts.ready_count + counts.parked_count, "record"),
-    };
-    if dry_run {
-        return report(session, queue, true, expected, &format!("would purge {}", counted(expected, noun)));
-    }
     let (topic, group) = (queue.topic.clone(), queue.group.clone());
-    let question = format!("Purge {} from the queue of {group} on {topic}?", counted(expected, noun));
+    let filter = filter_of(deaths);
+
+    let counts = counts_to_confirm(&found, partition, "nothing was purged")?;
+    let expected = if filter.is_some() {
+        let request = CountDeadLettersRequest {
+            topic: topic.clone(),
+            group: group.clone(),
+            partition,
+            filter: filter.clone(),
+        };
+        queue_reasons::count(session, request).await?
+    } else if dead {
+        counts.dead_count
+    } else {
+        counts.ready_count + counts.parked_count
+    };
+    let noun = if dead { "dead letter" } else { "record" };
+    let records = format!("{}{}", bound_text(as_of.time_ms), counted(expected, noun));
+    if dry_run {
+        return report(session, queue, true, expected, &format!("would purge {records}"));
+    }
+    let question = format!("Purge {records} from the queue of {group} on {topic}?");
     session.confirm(&question, yes, "nothing was purged")?;
-    let count =
-        session.call(session.client.purge_queue(PurgeRequest { topic, group, partition, dead })).await?;
+
+    let as_of_ms = if dead { as_of.time_ms.or(counted_at_ms(&found, partition)) } else { None };
+    let request =
+        PurgeRequest { topic, group, partition, dead, as_of: as_of_ms.map(timestamp_of_ms), filter };
+    let count = session.call(session.client.purge_queue(request)).await?;
     report(session, queue, false, count, &format!("purged {}", counted(count, noun)))
 }
 
@@ -197,6 +237,28 @@ fn counts_to_confirm(found: &Description, partition: Option<i32>, not_done: &str
         bail!("{not_done}, because the records of partition {number} cannot be counted: {error}");
     }
     Ok(Counts::of(chosen()))
+}
+
+/// The time of the counts that the user has agreed to. Later locks and deaths must be spared. `None`: a leader runs 0.15.
+fn counted_at_ms(found: &Description, partition: Option<i32>) -> Option<i64> {
+    let chosen = found.partitions.iter().filter(|of| partition.is_none_or(|only| only == of.partition));
+    chosen.map(|of| of.as_of_ms).collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
+/// The counts include the records that `--as-of` spares.
+fn bound_text(as_of_ms: Option<i64>) -> &'static str {
+    if as_of_ms.is_some() { "up to " } else { "" }
+}
+
+/// Fails if records were skipped because of `--if-version`, so that a script cannot overlook them.
+fn check_unchanged(versions_count: usize, changed_count: i64, verb: &str) -> anyhow::Result<()> {
+    if changed_count.unsigned_abs() < versions_count as u64 {
+        bail!(
+            "{verb}: {changed_count} of {}; the rest have changed since they were shown, so run mqctl queue peek again",
+            counted(versions_count as u64, "record")
+        );
+    }
+    Ok(())
 }
 
 fn partition_of_offsets(queue: &Summary, only: OnlyPartition) -> anyhow::Result<i32> {

@@ -10,14 +10,16 @@ use crate::{
     cli::transaction::Transaction,
     json::transaction::{Abort, Description, Summary},
     session::Session,
-    table::Table,
+    table::{Table, or_dash},
 };
 
 pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Result<()> {
     match command {
         Transaction::List { unfinished, .. } => list(session, unfinished).await,
         Transaction::Describe { id, .. } => describe(session, &id).await,
-        Transaction::Abort { id, dry_run, .. } => abort(session, id, dry_run).await,
+        Transaction::Abort { id, if_version, dry_run, .. } => {
+            abort(session, id, if_version.unwrap_or_default(), dry_run).await
+        }
     }
 }
 
@@ -34,12 +36,15 @@ async fn describe(session: &Session, id: &str) -> anyhow::Result<()> {
     };
     let found = Description::from(found);
     session.output.print(&found, |_| {
-        summary_table([&found.summary]).column("PARTITIONS", |_| partitions_text(&found.partitions)).text()
+        summary_table([&found.summary])
+            .column("VERSION", |it| or_dash(it.version.as_ref()))
+            .column("PARTITIONS", |_| partitions_text(&found.partitions))
+            .text()
     })
 }
 
-async fn abort(session: &Session, id: String, dry_run: bool) -> anyhow::Result<()> {
-    let request = AbortTransactionRequest { transactional_id: id.clone(), validate_only: dry_run };
+async fn abort(session: &Session, id: String, version: String, dry_run: bool) -> anyhow::Result<()> {
+    let request = AbortTransactionRequest { transactional_id: id.clone(), validate_only: dry_run, version };
     let before = session.call(session.client.abort_transaction(request)).await?;
     let said = match (before.state(), dry_run) {
         (TransactionState::Open, true) => {

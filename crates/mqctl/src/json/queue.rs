@@ -12,6 +12,9 @@ use super::{Config, Health, Record, converted, known, time_ms, unless_empty};
 pub struct Summary {
     pub topic: String,
     pub group: String,
+    /// This and the next are null unless an AMQP client has declared the queue.
+    pub virtual_host: Option<String>,
+    pub amqp_name: Option<String>,
     pub configs: BTreeMap<String, String>,
     #[serde(flatten)]
     pub counts: Counts,
@@ -64,6 +67,8 @@ from_message! { described: v1::QueuePartition =>
         pub error: Option<String> = described.error.as_ref().map(|error| error.message.clone()),
         #[serde(flatten)]
         pub counts: Counts = Counts::from(&described),
+        /// The leader's time of the counts.
+        pub as_of_ms: Option<i64> = time_ms(described.as_of),
         pub oldest_offset: Option<i64> = known(described.oldest_offset),
         pub trimmed_count: i64,
         pub delivered_count: i64,
@@ -96,6 +101,9 @@ pub struct Queued<'a> {
     pub state: &'static str,
     pub failed_attempts: i32,
     pub holder: Option<&'a str>,
+    pub locked_at_ms: Option<i64>,
+    /// Identifies the lock or the death, for `--if-version`.
+    pub version: Option<&'a str>,
     pub due_at_ms: Option<i64>,
     pub died_at_ms: Option<i64>,
     pub death_cause: Option<&'static str>,
@@ -103,6 +111,24 @@ pub struct Queued<'a> {
     /// Null if it cannot be read; `error` says why.
     pub record: Option<Record<'a>>,
     pub error: Option<&'a str>,
+}
+
+/// `queue reasons`.
+#[derive(Debug, Serialize)]
+pub struct DeathCounts {
+    pub counts: Vec<DeathCount>,
+    /// The dead letters whose reasons are not listed.
+    pub other_count: i64,
+    pub incomplete_partitions: Vec<i32>,
+}
+
+from_message! { counted: v1::DeathCount =>
+    /// The dead letters with one cause and reason.
+    pub struct DeathCount {
+        pub cause: Option<&'static str> = cause_name(counted.cause()),
+        pub reason: String,
+        pub count: i64,
+    }
 }
 
 /// `explain queue`.
@@ -164,11 +190,14 @@ impl Counts {
 
 impl From<v1::DescribeQueueResponse> for Description {
     fn from(described: v1::DescribeQueueResponse) -> Description {
-        let v1::Queue { topic, group, partition_count, configs } = described.queue.unwrap_or_default();
+        let v1::Queue { topic, group, partition_count, configs, virtual_host, amqp_name } =
+            described.queue.unwrap_or_default();
         let partitions: Vec<Partition> = converted(described.partitions);
         let summary = Summary {
             topic,
             group,
+            virtual_host: unless_empty(&virtual_host),
+            amqp_name: unless_empty(&amqp_name),
             configs,
             counts: Counts::of(&partitions),
             // Every consumer asks every partition.
@@ -204,19 +233,25 @@ impl<'a> Queued<'a> {
             },
             failed_attempts: queued.failed_attempts,
             holder: given(&queued.holder),
+            locked_at_ms: time_ms(queued.locked_at),
+            version: given(&queued.version),
             due_at_ms: time_ms(queued.due_at),
             died_at_ms: time_ms(queued.died_at),
-            death_cause: match queued.death_cause() {
-                DeathCause::Rejected => Some("rejected"),
-                DeathCause::Exhausted => Some("exhausted"),
-                DeathCause::Expired => Some("expired"),
-                DeathCause::Overflow => Some("overflow"),
-                DeathCause::Unspecified => None,
-            },
+            death_cause: cause_name(queued.death_cause()),
             death_reason: given(&queued.death_reason),
             record: queued.record.as_ref().map(|record| Record::new(topic, partition, record)),
             error: queued.error.as_ref().map(|error| error.message.as_str()),
         }
+    }
+}
+
+fn cause_name(cause: DeathCause) -> Option<&'static str> {
+    match cause {
+        DeathCause::Rejected => Some("rejected"),
+        DeathCause::Exhausted => Some("exhausted"),
+        DeathCause::Expired => Some("expired"),
+        DeathCause::Overflow => Some("overflow"),
+        DeathCause::Unspecified => None,
     }
 }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::{
     group::{Partitions, by_topic},
-    time_ms,
+    time_ms, unless_empty,
 };
 use crate::record_format::timestamp_ms;
 
@@ -23,6 +23,8 @@ from_message! { transaction: &v1::Transaction =>
             TransactionState::Committed => "committed",
             TransactionState::Aborted => "aborted",
         },
+        /// For `transaction abort --if-version`.
+        pub version: Option<String> = unless_empty(&transaction.version),
         pub producer_id: i64,
         pub producer_epoch: i32,
         pub timeout_ms: i32,

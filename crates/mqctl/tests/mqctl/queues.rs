@@ -2,7 +2,7 @@
 
 use mq_client::{
     Client, QueueOptions,
-    v1::{Ack, AckAction, PullRequest},
+    v1::{Ack, AckAction, AcknowledgeRequest, PullRequest},
 };
 use mq_testkit::within;
 use serde_json::json;
@@ -199,4 +199,65 @@ async fn a_paused_or_throttled_queue_says_so_and_goes_on_when_it_is_freed() {
     mqctl.ok("queue alter t g --set rate.max=100/1s").await;
     assert_eq!(outcome(&worker.finish().await).0, 0);
     assert!(mqctl.fails(1, "queue alter t g --set rate.max=100").await.contains("such as 50/1s"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_select_by_reason_and_act_only_on_the_version_that_was_shown() {
+    let (mqctl, _broker) = broker_after(&["topic create t -p 1", "produce t a b c"]).await;
+    let worker = client(&mqctl).await;
+    let pull = async || {
+        let request = PullRequest {
+            group: "g".into(),
+            topics: vec!["t".into()],
+            max_records: 1,
+            max_wait_ms: Some(5_000),
+            ..Default::default()
+        };
+        worker.pull(request).await.expect("it exists").remove(0).deliveries.remove(0).lock_token
+    };
+    let reject = async |token, reason: &str| {
+        let ack = Ack {
+            lock_tokens: vec![token],
+            action: AckAction::Reject.into(),
+            reason: reason.into(),
+            ..Default::default()
+        };
+        worker
+            .acknowledge(AcknowledgeRequest { group: "g".into(), acks: vec![ack] })
+            .await
+            .expect("it is valid");
+    };
+    let first_as_shown = async || {
+        let shown = mqctl.json("queue peek t g").await;
+        format!("t g --offset 0 --if-version {}", shown[0]["version"].as_str().expect("it is locked or dead"))
+    };
+
+    pull().await;
+    let release = format!("queue release {}", first_as_shown().await);
+    mqctl.says(&release).await;
+    let token = pull().await;
+    assert!(mqctl.fails(1, &release).await.contains("have changed"));
+
+    reject(token, "timeout").await;
+    let shown = first_as_shown().await;
+    mqctl.says(&format!("queue redrive {shown}")).await;
+    for reason in ["invalid", "invalid", "timeout"] {
+        reject(pull().await, reason).await;
+    }
+    for command in ["redrive", "cancel"] {
+        assert!(mqctl.fails(1, &format!("queue {command} {shown}")).await.contains("have changed"));
+    }
+
+    assert_eq!(rows(&mqctl.ok("queue reasons t g").await)[1..], ["2 rejected invalid", "1 rejected timeout"]);
+    assert_eq!(rows(&mqctl.ok("queue peek t g --reason timeout").await).len(), 2);
+    mqctl.fails(2, "queue purge t g --reason timeout --yes").await;
+    for (command, count) in [
+        ("redrive t g --as-of 2001-01-01", 0),
+        ("purge t g --dead --reason timeout --dry-run", 1),
+        ("purge t g --dead --reason timeout --yes", 1),
+        ("redrive t g --cause expired", 0),
+        ("redrive t g --cause rejected", 2),
+    ] {
+        assert_eq!(mqctl.json(&format!("queue {command}")).await["record_count"], count, "{command}");
+    }
 }

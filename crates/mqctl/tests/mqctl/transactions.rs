@@ -176,7 +176,7 @@ async fn of_an_abort_and_a_commit_at_the_same_time_one_wins_in_all_partitions() 
             tokio::time::sleep(Duration::from_millis(round / 2)).await;
             session.transactions().end(&id, producer, true, round % 2 == 0).await
         };
-        let (commit, abort) = tokio::join!(commit, session.transactions().abort(&id, false));
+        let (commit, abort) = tokio::join!(commit, session.transactions().abort(&id, None, false));
         assert_ne!(commit.is_ok(), abort.is_ok(), "{commit:?}, {abort:?}");
         if commit.is_ok() {
             committed += &format!("{id}\n");
@@ -219,4 +219,26 @@ async fn a_dump_never_has_aborted_records_and_undecided_ones_only_on_request() {
     assert_eq!(values(mqctl.ok(&dump).await), ["committed"]);
     assert!(mqctl.says(&dump).await.contains("left out 1 record"));
     assert_eq!(values(mqctl.ok(&format!("{dump} --undecided")).await), ["committed", "open"]);
+}
+
+#[tokio::test]
+async fn an_abort_of_the_transaction_that_was_shown_spares_the_producers_next_one() {
+    let scene = Scene::start().await;
+    let (mqctl, transactions) = (&scene.mqctl, scene.session.transactions());
+    let abort_shown = async || {
+        let shown = mqctl.json("transaction describe job").await;
+        format!("transaction abort job --if-version {}", shown["version"].as_str().expect("it has begun"))
+    };
+    let producer = scene.begin("job").await;
+    let abort_first = abort_shown().await;
+
+    transactions.end("job", producer, true, false).await.expect("it is open");
+    let partitions = [scene.session.resolve(&partition(0)).expect("it exists")];
+    transactions.enlist_for_batches("job", producer, &partitions, false).await.expect("the next one begins");
+    assert!(mqctl.fails(1, &abort_first).await.contains("has ended since it was shown"));
+    assert_eq!(mqctl.json("transaction describe job").await["state"], "open");
+
+    let abort_second = abort_shown().await;
+    assert!(mqctl.says(&abort_second).await.contains("fenced its producer"));
+    assert!(mqctl.says(&abort_second).await.contains("aborted already"));
 }

@@ -216,6 +216,7 @@ fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     runs.ok(&["queue peek jobs q", "queue cancel jobs q --offset 1", "queue release jobs q --yes"]);
     runtime.block_on(worker.close()).expect("it stops");
     runs.ok(&[
+        "queue reasons jobs q",
         "queue redrive jobs q",
         "queue purge jobs q --yes",
         "queue alter jobs q --set dead.letter.topic=t",

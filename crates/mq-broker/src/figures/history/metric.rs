@@ -13,12 +13,14 @@ pub enum Metric {
     LagRecords = 7,
     ReadyRecords = 8,
     DeadRecords = 9,
+    RecordsDelivered = 10,
+    RecordsAccepted = 11,
 }
 
 use Metric::*;
 
 impl Metric {
-    pub(super) const ALL: [Metric; 9] = [
+    pub(super) const ALL: [Metric; 11] = [
         RecordsIn,
         BytesIn,
         BytesOut,
@@ -28,6 +30,8 @@ impl Metric {
         LagRecords,
         ReadyRecords,
         DeadRecords,
+        RecordsDelivered,
+        RecordsAccepted,
     ];
 
     /// The metric with this number.
@@ -41,13 +45,13 @@ impl Metric {
             RecordsIn | BytesIn | BytesOut => (true, false),
             CommitSeconds | DiskFreeBytes => (false, false),
             LagSeconds | LagRecords => (false, true),
-            ReadyRecords | DeadRecords => (true, true),
+            ReadyRecords | DeadRecords | RecordsDelivered | RecordsAccepted => (true, true),
         }
     }
 
     /// A rate that is missing from a sample is 0. Any other value is then unknown.
     pub(super) fn is_rate(self) -> bool {
-        matches!(self, RecordsIn | BytesIn | BytesOut)
+        matches!(self, RecordsIn | BytesIn | BytesOut | RecordsDelivered | RecordsAccepted)
     }
 
     /// One value for two parts of the same time. NaN is no part.

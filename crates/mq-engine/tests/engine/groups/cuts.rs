@@ -95,8 +95,23 @@ fn an_open_transaction_cannot_be_committed_if_one_of_its_partitions_was_cut() {
         let participants = Participants { partitions: vec![partition(number)], groups: Vec::new() };
         groups.ok(Action::Enlist(Enlist { producer, participants, verify_only: false }).on("job"));
         groups.cut(5);
-        let ended = groups.call(Action::End(End { producer, is_commit: true, successor: None }).on("job"));
+        let ended = groups.call(Action::End(End { producer, is_commit: true, ..End::default() }).on("job"));
         assert_eq!(ended.is_ok(), can_commit, "{ended:?}");
+    }
+}
+
+#[test]
+fn an_operators_abort_ends_only_the_transaction_with_its_number() {
+    for (number, is_aborted) in [(1, true), (2, false)] {
+        let (mut groups, producer) = (Groups::single(), Producer { id: 1, epoch: 0 });
+        groups.ok(Action::Init(Init { producer_id: 1, timeout_ms: 60_000, current: None }).on("job"));
+        let participants = Participants { partitions: vec![partition(0)], groups: Vec::new() };
+        groups.ok(Action::Enlist(Enlist { producer, participants, verify_only: false }).on("job"));
+
+        let successor = Some(Producer { id: 2, epoch: 0 });
+        let ended = groups
+            .call(Action::End(End { producer, is_commit: false, successor, number: Some(number) }).on("job"));
+        assert_eq!(ended.is_ok(), is_aborted, "{ended:?}");
     }
 }
 

@@ -158,7 +158,7 @@ fn no_producer_can_take_over_or_commit_the_transaction_of_a_call() {
 
     let init = Action::Init(Init { producer_id: 2, timeout_ms: 1_000, current: None });
     let commit =
-        Action::End(End { producer: Producer { id: 1, epoch: 0 }, is_commit: true, successor: None });
+        Action::End(End { producer: Producer { id: 1, epoch: 0 }, is_commit: true, ..End::default() });
     for action in [init, commit] {
         assert_eq!(groups.refusal(action.on(&key(1).name())), ErrorReason::InvalidRequest);
     }

@@ -7,7 +7,7 @@ const COUNT: usize = 200;
 
 impl Queue {
     /// Rejects all records, each with its own reason.
-    fn reject_each(&mut self) {
+    pub(super) fn reject_each(&mut self) {
         while let tokens @ [_, ..] = &self.pull(1_000)[..] {
             let reject = |token: &mq_model::queues::Token| Ack {
                 reason: token.offset.to_string(),

@@ -6,7 +6,7 @@ use crate::services::record::{copy_out, message};
 use crate::status::item_error;
 use mq_broker::api::{Error, invalid};
 use mq_broker::config::QueueConfig;
-use mq_broker::queues::{Cause, Delivery, DiscardCause, Item, Selection, Summary};
+use mq_broker::queues::{Cause, DeathFilter, Delivery, DiscardCause, Item, Selection, Summary};
 use mq_broker::{DeadLetterRoute, DeadLetterTarget, HalfHandle, LockOrigin, Locked, ResolvedQueue};
 use mq_port::COPIES;
 use mq_proto::v1;
@@ -14,6 +14,8 @@ use mq_types::batch::Record;
 
 /// The memory of a delivery besides its key, value and headers, in bytes.
 const DELIVERY_BYTES: usize = 256;
+/// The largest reason in a filter, which is sent to every leader and to the audit log.
+const REASON_BYTES_MAX: usize = 800;
 /// Fewer bytes of records than this are always copied out of their batches.
 const SHARED_BYTES_MIN: usize = 64 << 10;
 
@@ -58,6 +60,33 @@ pub(super) fn selection(state: i32) -> Result<Selection, Error> {
     }
 }
 
+pub(super) fn death_cause(cause: Cause) -> v1::DeathCause {
+    match cause {
+        Cause::Rejected => v1::DeathCause::Rejected,
+        Cause::Exhausted => v1::DeathCause::Exhausted,
+        Cause::Expired => v1::DeathCause::Expired,
+        Cause::Overflow => v1::DeathCause::Overflow,
+    }
+}
+
+pub(super) fn death_filter(filter: v1::DeathFilter) -> Result<DeathFilter, Error> {
+    let cause = match v1::DeathCause::try_from(filter.cause) {
+        Ok(v1::DeathCause::Unspecified) => None,
+        Ok(v1::DeathCause::Rejected) => Some(Cause::Rejected),
+        Ok(v1::DeathCause::Exhausted) => Some(Cause::Exhausted),
+        Ok(v1::DeathCause::Expired) => Some(Cause::Expired),
+        Ok(v1::DeathCause::Overflow) => Some(Cause::Overflow),
+        Err(_) => return Err(invalid("filter", format!("the cause {} is unknown", filter.cause))),
+    };
+    if let Some(size_bytes) = filter.reason.as_ref().map(String::len).filter(|size| *size > REASON_BYTES_MAX)
+    {
+        let problem =
+            format!("its reason has {size_bytes} bytes, but a dead letter keeps only 200 characters");
+        return Err(invalid("filter", problem));
+    }
+    Ok(DeathFilter { cause: cause.map(Into::into), reason: filter.reason })
+}
+
 /// What a peek shows of a record. One that cannot be read is shown too, so that an operator can cancel it.
 pub(super) fn queued_record(
     item: Item,
@@ -70,12 +99,7 @@ pub(super) fn queued_record(
         Item { due_ms: Some(_), .. } => v1::RecordState::Parked,
         _ => v1::RecordState::Ready,
     };
-    let cause = item.death.as_ref().map_or(v1::DeathCause::Unspecified, |death| match death.cause() {
-        Cause::Rejected => v1::DeathCause::Rejected,
-        Cause::Exhausted => v1::DeathCause::Exhausted,
-        Cause::Expired => v1::DeathCause::Expired,
-        Cause::Overflow => v1::DeathCause::Overflow,
-    });
+    let cause = item.death.as_ref().map_or(v1::DeathCause::Unspecified, |death| death_cause(death.cause()));
     let (offset, error) = (item.offset.cast_signed(), read.as_ref().err().map(item_error));
     let mut record = read.ok().map(|record| v1::Record { offset, ..message(record) });
     copy_out(record.iter_mut());
@@ -86,6 +110,8 @@ pub(super) fn queued_record(
         state: state.into(),
         failed_attempts: saturated(item.attempts),
         holder: item.holder.unwrap_or_default(),
+        locked_at: item.locked_at_ms.map(from_ms),
+        version: item.version.map(|version| format!("{version:016x}")).unwrap_or_default(),
         due_at: item.due_ms.map(from_ms),
         died_at: item.death.as_ref().map(|death| from_ms(death.at_ms)),
         half_handle: half.map(|handle| handle.to_string()).unwrap_or_default(),
@@ -95,7 +121,10 @@ pub(super) fn queued_record(
 }
 
 pub(super) fn queue(queue: &ResolvedQueue) -> v1::Queue {
+    let info = &queue.topic.queues[&queue.group];
     v1::Queue {
+        virtual_host: info.amqp_host.clone().unwrap_or_default(),
+        amqp_name: info.amqp_name.clone(),
         topic: queue.topic.name.clone(),
         group: queue.group.clone(),
         partition_count: saturated(queue.topic.partitions.len()),
@@ -136,6 +165,7 @@ pub(super) fn partition(number: u32, described: Result<Summary, Error>) -> v1::Q
     v1::QueuePartition {
         partition,
         error: None,
+        as_of: summary.as_of_ms.map(from_ms),
         ready_count: summary.ready_count.cast_signed(),
         locked_count: summary.locked_count.cast_signed(),
         parked_count: summary.parked_count.cast_signed(),

@@ -59,18 +59,21 @@ pub(super) async fn pull(
     call: &Call,
     request: v1::PullRequest,
     time_left: Option<Duration>,
+    client_id: String,
 ) -> Answer<v1::PullResponse> {
     let _admitted = call.shared.waiting.admit(&request, request.topics.len())?;
     call.broker.wait_for_quota(Meter::BytesOut).await;
     let wait_max = Duration::from_millis(call.shared.limits.fetch_wait_ms_max);
-    call.until_stopping(lock_and_read(call, request, time_left.map_or(wait_max, |left| left.min(wait_max))))
-        .await
+    let wait_max = time_left.map_or(wait_max, |left| left.min(wait_max));
+    let name = if client_id.is_empty() { call.budget.connection().client_name() } else { &client_id };
+    call.until_stopping(lock_and_read(call, request, name, wait_max)).await
 }
 
 /// Locks records, waiting for the first one no longer than `wait_max`, and reads them.
 async fn lock_and_read(
     call: &Call,
     request: v1::PullRequest,
+    client_name: &str,
     wait_max: Duration,
 ) -> Answer<v1::PullResponse> {
     let (Call { broker, budget, .. }, bytes_max) = (call, call.stream_bytes_max());
@@ -82,7 +85,7 @@ async fn lock_and_read(
     let filter = request.filter.as_deref();
     let (queues, _followed) = open_queues(call, &request.group, request.topics, filter).await?;
     let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
-    let calls = broker.queues().keeping_locks(call.flags.keeps_locks);
+    let calls = broker.queues().named(client_name).keeping_locks(call.flags.keeps_locks);
     let pulled = calls.pull(&partitions, credit, wait, lock_ms).await.map_err(counted)?;
     let mut permit = match budget.acquire_in_time(pulled.iter().map(held_bytes).sum()).await {
         Ok(permit) => permit,

@@ -132,7 +132,7 @@ impl Clients {
                 }
                 let successor =
                     writer.follows_kip_890.then_some(Producer { epoch: producer.epoch + 1, ..producer });
-                Action::End(End { producer, is_commit, successor })
+                Action::End(End { producer, is_commit, successor, number: None })
             }
         };
         Some(self.to_coordinator(action.on(&id)))
