@@ -5,12 +5,21 @@ import { api } from "../api";
 import { flag, mqctl } from "../command";
 import { counted, duration } from "../format";
 import type { ClientConnection } from "../gen/mq/v1/cluster_service_pb";
-import { numberParam, param } from "../router";
+import { param } from "../router";
 import { Action, propose } from "../ui/change";
 import { ParamButtons, ParamInput } from "../ui/controls";
 import { Badge, Card, Page } from "../ui/layout";
 import { Empty, Unanswered } from "../ui/states";
 import { PagedTable } from "../ui/table";
+
+const BROKER_ID_MAX = 2 ** 31 - 1;
+
+/** Throws for a text that is no broker ID, because the list would otherwise show the connections of all brokers. */
+function parseBrokerId(text: string): number | undefined {
+  if (!text) return undefined;
+  if (/^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= BROKER_ID_MAX) return Number(text);
+  throw new Error(`“${text}” is not a broker ID. Enter a whole number, such as 1.`);
+}
 
 function disconnect({ connectionId, protocol }: ClientConnection): void {
   const isAmqp = protocol === "amqp";
@@ -28,7 +37,7 @@ function disconnect({ connectionId, protocol }: ClientConnection): void {
 }
 
 export function Connections(): VNode {
-  const filter = { protocol: param("protocol"), user: param("user").trim(), brokerId: numberParam("broker") };
+  const typed = { protocol: param("protocol"), user: param("user").trim(), broker: param("broker").trim() };
   return (
     <Page title="Connections">
       <Card>
@@ -49,11 +58,13 @@ export function Connections(): VNode {
           <ParamInput name="broker" label="Broker ID" isInstant />
         </div>
         <PagedTable<ClientConnection>
-          key={JSON.stringify(filter)}
+          key={JSON.stringify(typed)}
           rowKey={(it) => it.connectionId}
-          load={(page, options) =>
-            api.cluster.listConnections({ ...page, filter }, options).then((it) => ({ ...it, rows: it.connections }))
-          }
+          load={async (page, options) => {
+            const filter = { protocol: typed.protocol, user: typed.user, brokerId: parseBrokerId(typed.broker) };
+            const listed = await api.cluster.listConnections({ ...page, filter }, options);
+            return { ...listed, rows: listed.connections };
+          }}
           empty={<Empty title="No connections match">Choose another protocol, or enter the full user name.</Empty>}
           columns={[
             { title: "Client", style: "fill", cell: (it) => it.clientName || "–" },

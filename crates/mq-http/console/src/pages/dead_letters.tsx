@@ -6,20 +6,21 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { count, counted } from "../format";
 import type { QueuePartition } from "../gen/mq/v1/queue_service_pb";
 import { isVisible } from "../poll";
-import { DeadLetterSearch, MATCHES_MAX, type Searching } from "../records/dead_search";
-import { type Place, placeOf, type QueueName, type Row, sumOf } from "../records/peek";
+import { DeadLetterSearch, isInReason, MATCHES_MAX, type Searching } from "../records/dead_search";
+import { type Place, placeOf, type QueueName, type Row, type Shown } from "../records/peek";
 import { param, setParams } from "../router";
 import { Action } from "../ui/change";
 import { onSubmit, ParamInput } from "../ui/controls";
 import { Empty, Failed, Loading, Notice } from "../ui/states";
 import type { RowSelection } from "../ui/table";
-import { purge } from "./queue_changes";
+import { chosenFilter, type DeadLetterScope, ReasonCaveat, ReasonChoice, scopeOf, useReasons } from "./dead_reasons";
+import { purgeDead } from "./queue_changes";
 import { QueueTable } from "./queue_table";
 import { redrive, redriveAll } from "./redrive";
 
 const NAMED_PARTITIONS_MAX = 10;
 
-/** The reasons why the matches may not be all. `deadCount` is the queue's current number of dead letters. */
+/** The reasons why the matches may not be all. `deadCount` is the current number of dead letters to search. */
 function caveatsOf(searching: Searching, deadCount: bigint | undefined): string[] {
   const { status, matches, gaps, scannedCount, removedCount, unreadableCount } = searching;
   const caveats: string[] = [];
@@ -39,6 +40,16 @@ function caveatsOf(searching: Searching, deadCount: bigint | undefined): string[
     caveats.push(`The queue has ${counted(missedCount, "dead letter")} that this search did not cover. Search again.`);
 
   return caveats;
+}
+
+/** Warns a user who has searched for a reason that the text was also found elsewhere. */
+function mixedMatchesCaveat({ matches }: Searching, text: string): string[] {
+  const otherCount = matches.filter((row) => !isInReason(row, text)).length;
+  if (otherCount === 0 || otherCount === matches.length) return [];
+  return [
+    `In ${counted(otherCount, "dead letter")}, the text is only in the key, value or headers. ` +
+      "To select by reason alone, use the Reason filter.",
+  ];
 }
 
 function progressOf({ status, scannedCount, totalCount }: Searching): string {
@@ -108,7 +119,10 @@ function redriveMatches(
 /** The search for the text in the URL, if there is one. It pauses while the tab is hidden. */
 function useSearch(queue: QueueName, generation: number): DeadLetterSearch | undefined {
   const text = param("search");
-  const search = useMemo(() => (text ? new DeadLetterSearch(queue, text) : undefined), [text, generation]);
+  const search = useMemo(
+    () => (text ? new DeadLetterSearch(queue, text, chosenFilter()) : undefined),
+    [text, param("reason"), generation],
+  );
   useEffect(() => {
     if (isVisible.value && search?.searching.peek().status === "running") search.start();
     return () => search?.close();
@@ -116,22 +130,49 @@ function useSearch(queue: QueueName, generation: number): DeadLetterSearch | und
   return search;
 }
 
+function ScopeActions({
+  queue,
+  scope,
+  isPrimary,
+  after,
+}: {
+  queue: QueueName;
+  scope: DeadLetterScope;
+  isPrimary: boolean;
+  after: () => void;
+}): VNode | null {
+  if (scope.deadCount === 0n) return null;
+  const which = scope.filter ? "all with this reason" : "all";
+  return (
+    <>
+      <Action label={`Redrive ${which}`} isPrimary={isPrimary} onClick={() => redriveAll(queue, scope, after)} />
+      <Action label={`Purge ${which}`} onClick={() => purgeDead(queue, scope, after)} />
+    </>
+  );
+}
+
 export function DeadLetters({ queue, partitions }: { queue: QueueName; partitions: QueuePartition[] }): VNode {
   const [generation, setGeneration] = useState(0);
   const restart = (): void => setGeneration((before) => before + 1);
   const search = useSearch(queue, generation);
+  const reasons = useReasons(queue);
+  const scope = scopeOf(partitions, reasons.data);
 
-  // Each search starts with an empty selection, so that no record is selected that it does not list.
-  const selected = useMemo(() => signal(new Map<string, Place>()), [search, generation]);
-  const select = (places: Place[], isSelected: boolean): void => {
+  // Each search or filter starts with an empty selection, so that no record is selected that it does not list.
+  const selected = useMemo(() => signal(new Map<string, Shown>()), [search, param("reason"), generation]);
+  const select = (places: (Place & Partial<Shown>)[], isSelected: boolean): void => {
     const next = new Map(selected.peek());
-    for (const { partition, offset } of places) {
-      if (isSelected) next.set(placeOf({ partition, offset }), { partition, offset });
+    for (const { partition, offset, version = "" } of places) {
+      if (isSelected) next.set(placeOf({ partition, offset }), { partition, offset, version });
       else next.delete(placeOf({ partition, offset }));
     }
     selected.value = next;
   };
-  const selection: RowSelection<Row> = { nameOf: placeOf, has: (row) => selected.value.has(placeOf(row)), set: select };
+  const selection: RowSelection<Row> = {
+    nameOf: placeOf,
+    has: (row) => selected.value.get(placeOf(row))?.version === row.version,
+    set: select,
+  };
 
   const remove = (places: Place[]): void => {
     search?.remove(places);
@@ -148,12 +189,14 @@ export function DeadLetters({ queue, partitions }: { queue: QueueName; partition
     restart();
   });
 
-  const deadCount = sumOf(partitions, "dead");
   const searching = search?.searching.value;
-  const caveats = searching ? caveatsOf(searching, deadCount) : [];
+  const caveats = searching
+    ? [...caveatsOf(searching, scope.deadCount), ...mixedMatchesCaveat(searching, param("search"))]
+    : [];
   return (
     <>
       <form class="bar" onSubmit={submit}>
+        <ReasonChoice reasons={reasons.data} />
         <ParamInput
           name="search"
           label="Search dead letters"
@@ -172,20 +215,17 @@ export function DeadLetters({ queue, partitions }: { queue: QueueName; partition
               onClick={() => redriveMatches(queue, search, caveats, remove)}
             />
           )}
-          {deadCount !== 0n && (
-            <>
-              <Action label="Redrive all" isPrimary={!search} onClick={() => redriveAll(queue, deadCount, restart)} />
-              <Action label="Purge all" onClick={() => purge(queue, "dead", restart)} />
-            </>
-          )}
+          <ScopeActions queue={queue} scope={scope} isPrimary={!search} after={restart} />
         </div>
       </form>
+      <ReasonCaveat polled={reasons} />
       {search && <Progress search={search} caveats={caveats} />}
       <QueueTable
         key={generation}
         queue={queue}
         partitions={partitions}
         state="dead"
+        filter={scope.filter}
         found={search && searching && { rows: searching.matches, empty: <NoMatches search={search} /> }}
         selection={selection}
         onRemoved={remove}

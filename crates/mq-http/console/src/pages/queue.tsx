@@ -6,7 +6,7 @@ import { flag, mqctl } from "../command";
 import { count } from "../format";
 import type { DeadLetterRoute, QueuePartition } from "../gen/mq/v1/queue_service_pb";
 import { usePoll } from "../poll";
-import { type QueueName, sumOf } from "../records/peek";
+import { confirmNameOf, type QueueName, sumOf, titleOf } from "../records/peek";
 import { go, href } from "../router";
 import { Action, propose } from "../ui/change";
 import { Configs } from "../ui/configs";
@@ -21,11 +21,22 @@ import { QueueRates } from "./queue_rates";
 import { QueueRecords } from "./queue_records";
 import { DeadCount } from "./queues";
 
-function deleteQueue({ topic, group }: QueueName): void {
+/** A leader lists no more consumers than this. */
+const CONSUMERS_LISTED_MAX = 1_000;
+
+interface Consumer {
+  label: string;
+  partition: number;
+  lockedCount: bigint;
+  state: string;
+}
+
+function deleteQueue(queue: QueueName): void {
+  const { topic, group } = queue;
   propose({
-    title: `Delete the queue ${topic} / ${group}`,
+    title: `Delete the queue ${titleOf(queue)}`,
     action: "Delete",
-    confirmName: topic,
+    confirmName: confirmNameOf(queue),
     lacksDryRun: true,
     text: `The queue’s delivery state is deleted, and its workers are stopped. ${group === "amqp" ? "If an AMQP client has created the topic, it is deleted too." : "The records stay in the topic."}`,
     command: () => mqctl("queue delete", topic, group),
@@ -45,21 +56,37 @@ function Route({ route: { topic, exchange } }: { route: DeadLetterRoute }): VNod
   );
 }
 
+/** The consumers of a partition, and one row for all workers that poll, which the leader knows only by their locks. */
+function consumersOf({ partition, consumers, lockedCount }: QueuePartition): Consumer[] {
+  const rows = consumers.map(({ label, lockedCount, waiting }) => ({
+    label,
+    lockedCount,
+    partition,
+    state: waiting ? "has capacity" : "at capacity",
+  }));
+  const polledCount = consumers.reduce((left, it) => left - it.lockedCount, lockedCount);
+  if (polledCount <= 0n || consumers.length >= CONSUMERS_LISTED_MAX) return rows;
+  return [
+    ...rows,
+    { label: "Workers that poll (see the locked records)", lockedCount: polledCount, partition, state: "busy" },
+  ];
+}
+
 function Consumers({ queue, partitions }: { queue: QueueName; partitions: QueuePartition[] }): VNode {
   return (
     <Card>
       <Table
-        rows={partitions.flatMap(({ partition, consumers }) => consumers.map((it) => ({ ...it, partition })))}
+        rows={partitions.flatMap(consumersOf)}
         empty={
-          <Empty title="No consumers" command={mqctl("consume", queue.topic, flag("--queue", queue.group))}>
-            Records wait until a worker connects.
+          <Empty title="No connected consumers" command={mqctl("consume", queue.topic, flag("--queue", queue.group))}>
+            Workers that poll, such as those of HTTP, appear here only while they hold records.
           </Empty>
         }
         columns={[
-          { title: "Consumer", style: "fill", cell: (it) => it.label || "(Pull API clients)" },
+          { title: "Consumer", style: "whole", cell: (it) => it.label },
           { title: "Partition", style: "number", cell: (it) => it.partition },
           { title: "Locked", style: "number", cell: (it) => count(it.lockedCount) },
-          { title: "State", style: "minor", cell: (it) => (it.waiting ? "has capacity" : "at capacity") },
+          { title: "State", style: "minor", cell: (it) => it.state },
         ]}
       />
     </Card>
@@ -67,17 +94,18 @@ function Consumers({ queue, partitions }: { queue: QueueName; partitions: QueueP
 }
 
 export function Queue({ topic, group }: QueueName): VNode {
-  const queue = { topic, group };
-  const polled = usePoll((options) => api.queue.describeQueue(queue, options), []);
+  const polled = usePoll((options) => api.queue.describeQueue({ topic, group }, options), []);
+  const queue = { topic, group, amqpName: polled.data?.queue?.amqpName };
   const explained = usePoll((options) => api.queue.explainQueue(queue, options), []).data;
   const filter = polled.data?.queue?.configs.filter;
   const route = polled.data?.deadLetterRoute;
   return (
     <Page
       section="Queues"
-      title={`${topic} / ${group}`}
+      title={titleOf(queue)}
       detail={
         <>
+          {queue.amqpName && `AMQP queue in the virtual host ${polled.data?.queue?.virtualHost} · `}
           <a href={href(["topics", ownTopic(topic)])}>Show the topic</a>
           {topic === ownTopic(topic) && (
             <>
@@ -125,7 +153,7 @@ export function Queue({ topic, group }: QueueName): VNode {
               }}
             />
             <QueueRates queue={queue} />
-            <Plots titles={["Queued records"]} {...queue} />
+            <Plots titles={["Queue rates", "Queued records"]} topic={topic} group={group} />
             <Tabs
               tabs={{
                 Records: <QueueRecords queue={queue} partitions={partitions} />,

@@ -4,10 +4,10 @@ import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
-import { durationWord, parseDuration } from "../duration";
+import { durationWord } from "../duration";
 import { timeToSecond } from "../format";
 import type { Config } from "../gen/mq/v1/admin_service_pb";
-import type { QueueName } from "../records/peek";
+import { type QueueName, titleOf } from "../records/peek";
 import { Action, propose } from "../ui/change";
 import { Notice } from "../ui/states";
 
@@ -31,22 +31,22 @@ async function configure(queue: QueueName, change: { set?: Record<string, string
 }
 
 function pause(queue: QueueName): void {
-  const settings = (duration: string): Record<string, string> =>
-    duration.trim() ? { [PAUSED_UNTIL_MS]: String(Date.now() + parseDuration(duration)) } : { [PAUSED]: "true" };
+  const settings = (ms: string): Record<string, string> =>
+    ms ? { [PAUSED_UNTIL_MS]: String(Date.now() + Number(ms)) } : { [PAUSED]: "true" };
   propose({
-    title: `Pause the queue ${queue.topic} / ${queue.group}`,
+    title: `Pause the queue ${titleOf(queue)}`,
     action: "Pause",
     text: "Nothing is delivered during the pause. Workers finish the jobs that they hold, and producers continue.",
-    fields: { duration: { label: "Duration", hint: "For example 90s or 1h 30m. Leave empty to pause until resumed." } },
+    fields: {
+      duration: {
+        label: "Duration",
+        kind: "duration",
+        hint: "For example 90s or 1h 30m. Leave empty to pause until resumed.",
+      },
+    },
     lacksDryRun: true,
-    allowsEarlyEnter: true,
     command: ({ duration }) =>
-      mqctl(
-        "queue pause",
-        queue.topic,
-        queue.group,
-        flag("--for", duration.trim() && durationWord(parseDuration(duration))),
-      ),
+      mqctl("queue pause", queue.topic, queue.group, flag("--for", durationWord(Number(duration)))),
     run: ({ duration }) => configure(queue, { set: settings(duration) }),
     done: () => "Paused the queue.",
   });
@@ -54,7 +54,7 @@ function pause(queue: QueueName): void {
 
 function resume(queue: QueueName): void {
   propose({
-    title: `Resume the queue ${queue.topic} / ${queue.group}`,
+    title: `Resume the queue ${titleOf(queue)}`,
     action: "Resume",
     text: "Records are delivered again.",
     lacksDryRun: true,

@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { count } from "../format";
+import { rate } from "../format";
 import { usePoll } from "../poll";
 import type { QueueName } from "../records/peek";
 import { Tiles } from "../ui/layout";
@@ -11,8 +11,8 @@ import { Lag } from "./groups";
 
 const LISTED_QUEUES_MAX = 1_000;
 
-function rate(perSecond: bigint | undefined): string {
-  return perSecond === undefined ? "unknown" : `${count(perSecond)}/s`;
+function perSecond(value: number | undefined): string {
+  return value === undefined ? "unknown" : `${rate(value)}/s`;
 }
 
 export function QueueRates({ queue: { topic, group } }: { queue: QueueName }): VNode {
@@ -29,9 +29,9 @@ export function QueueRates({ queue: { topic, group } }: { queue: QueueName }): V
       {failure && <Notice tone="warn">The rates could not be loaded: {failure.message}</Notice>}
       <Tiles
         tiles={{
-          Published: isLoaded && rate(traffic?.recordsInPerSecond),
-          Delivered: isLoaded && rate(traffic?.deliveredPerSecond),
-          Acknowledged: isLoaded && rate(traffic?.acceptedPerSecond),
+          Published: isLoaded && perSecond(traffic?.recordsInRate),
+          Delivered: isLoaded && perSecond(traffic?.deliveredRate),
+          Acknowledged: isLoaded && perSecond(traffic?.acceptedRate),
           "Oldest record": isLoaded && (ageMs === 0n ? "none" : <Lag ms={ageMs} />),
         }}
       />

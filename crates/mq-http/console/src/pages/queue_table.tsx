@@ -3,10 +3,20 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { ago, counted, time, word } from "../format";
-import { DeathCause, type QueuePartition } from "../gen/mq/v1/queue_service_pb";
+import { DeathCause, type DeathFilter, type QueuePartition, RecordState } from "../gen/mq/v1/queue_service_pb";
 import { usePoll } from "../poll";
 import { RecordDetail, Snippet } from "../records/detail";
-import { type Place, peek, peekPage, placeOf, type QueueName, type Row, type State, sumOf } from "../records/peek";
+import {
+  type Place,
+  peek,
+  peekPage,
+  placeOf,
+  type QueueName,
+  type Row,
+  type Shown,
+  type State,
+  sumOf,
+} from "../records/peek";
 import { Action } from "../ui/change";
 import { Badge, Dialog } from "../ui/layout";
 import { Empty, Loaded, Notice } from "../ui/states";
@@ -18,6 +28,15 @@ import { redrive } from "./redrive";
 /** A record does not change, so the drawer has no need to poll. */
 const RELOAD_MS = 3_600_000;
 
+function holderOf({ holder }: Row): string {
+  return holder || "an unidentified client";
+}
+
+/** A leader does not know when an earlier one has delivered a record. */
+function heldFor({ lockedAt }: Row): string {
+  return lockedAt ? ago(lockedAt).replace(/ ago$/, "") : "unknown";
+}
+
 export const STATES: Record<State, { label: string; meaning: string; columns: Column<Row>[] }> = {
   ready: {
     label: "Ready",
@@ -27,7 +46,10 @@ export const STATES: Record<State, { label: string; meaning: string; columns: Co
   locked: {
     label: "Locked",
     meaning: "Records that have been delivered but not yet acknowledged appear here.",
-    columns: [{ title: "Held by", style: "minor", cell: (it) => it.holder || "a Pull API client" }],
+    columns: [
+      { title: "Held by", style: "minor whole", cell: holderOf },
+      { title: "Held for", style: "number", cell: heldFor },
+    ],
   },
   parked: {
     label: "Parked",
@@ -56,10 +78,17 @@ function isDelayed({ dueAt, failedAttempts, halfHandle, record }: Row): boolean 
   return !!dueAt && !failedAttempts && !halfHandle && !!record?.headers.some(({ key }) => key === "mq-deliver-at");
 }
 
-function Detail({ row: { record, error, diedAt, deathCause, deathReason } }: { row: Row }): VNode {
+function Detail({ row }: { row: Row }): VNode {
+  const { record, error, state, lockedAt, diedAt, deathCause, deathReason } = row;
   if (!record) return <Notice tone="bad">This record cannot be read: {error?.message}</Notice>;
   return (
     <RecordDetail record={record}>
+      {state === RecordState.LOCKED && (
+        <Notice tone="plain">
+          Held by {holderOf(row)}
+          {lockedAt && ` for ${heldFor(row)}`}
+        </Notice>
+      )}
       {diedAt && (
         <Notice tone="warn">
           {word(DeathCause[deathCause])} {ago(diedAt)}
@@ -71,12 +100,16 @@ function Detail({ row: { record, error, diedAt, deathCause, deathReason } }: { r
 }
 
 /** A search keeps only the beginning of each match, so the dead letter is read again. */
-function MatchDetail({ queue, place }: { queue: QueueName; place: Place }): VNode {
-  const polled = usePoll((options) => peek(queue, "dead", place, 1, options), [], RELOAD_MS);
+function MatchDetail({ queue, place }: { queue: QueueName; place: Shown }): VNode {
+  const polled = usePoll((options) => peek(queue, { state: "dead" }, place, 1, options), [], RELOAD_MS);
   return (
     <Loaded polled={polled}>
       {({ rows: [row] }) =>
-        row?.offset === place.offset ? <Detail row={row} /> : <Empty title="This record is no longer a dead letter" />
+        row?.offset === place.offset && row.version === place.version ? (
+          <Detail row={row} />
+        ) : (
+          <Empty title="This dead letter has since been redriven or removed" />
+        )
       }
     </Loaded>
   );
@@ -86,6 +119,7 @@ interface Props {
   queue: QueueName;
   partitions: QueuePartition[];
   state: State;
+  filter?: DeathFilter;
   /** The result of a search, which is shown instead of all records. */
   found?: { rows: Row[]; empty: VNode };
   selection?: RowSelection<Row>;
@@ -113,7 +147,7 @@ function RowActions({ queue, state, onRemoved = () => {}, row }: Props & { row: 
 }
 
 export function QueueTable(props: Props): VNode {
-  const { queue, partitions, state, found, selection } = props;
+  const { queue, partitions, state, filter, found, selection } = props;
   const [opened, setOpened] = useState<Row>();
   const columns: Column<Row>[] = [
     {
@@ -131,23 +165,28 @@ export function QueueTable(props: Props): VNode {
     { title: "", cell: (it) => <RowActions {...props} row={it} /> },
   ];
   const unavailable = partitions.filter((it) => it.error).length;
+  const title = filter ? "No dead letters have this reason" : `No ${state} records`;
+  const empty = <Empty title={title}>{STATES[state].meaning}</Empty>;
+  // An empty queue has no earlier page to turn back to.
+  const all =
+    sumOf(partitions, state) === 0n ? (
+      empty
+    ) : (
+      <PagedTable<Row>
+        key={JSON.stringify([state, filter])}
+        columns={columns}
+        rowKey={placeOf}
+        selection={selection}
+        load={({ pageToken }, options) => peekPage(queue, partitions, { state, filter }, pageToken, options)}
+        empty={unavailable > 0 ? <Empty title={`${title} in the available partitions`} /> : empty}
+      />
+    );
   return (
     <>
       {!found && unavailable > 0 && (
         <Notice tone="warn">This list omits {counted(unavailable, "unavailable partition")}.</Notice>
       )}
-      {found ? (
-        <Table {...found} columns={columns} rowKey={placeOf} selection={selection} />
-      ) : (
-        <PagedTable<Row>
-          key={`${state} ${sumOf(partitions, state) !== 0n}`}
-          columns={columns}
-          rowKey={placeOf}
-          selection={selection}
-          load={({ pageToken }, options) => peekPage(queue, partitions, state, pageToken, options)}
-          empty={<Empty title={`No ${state} records`}>{STATES[state].meaning}</Empty>}
-        />
-      )}
+      {found ? <Table {...found} columns={columns} rowKey={placeOf} selection={selection} /> : all}
       {opened && (
         <Dialog
           title={`Partition ${opened.partition}, offset ${opened.offset}`}

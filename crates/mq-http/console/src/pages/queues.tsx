@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
-import { count } from "../format";
+import { count, rate } from "../format";
 import type { QueueStats } from "../gen/mq/v1/stats_service_pb";
 import { href } from "../router";
 import { Page } from "../ui/layout";
@@ -32,8 +32,8 @@ const COLUMNS: Column<QueueStats>[] = [
   { title: "Parked", sortBy: "parked_count", style: "number minor", cell: (it) => count(it.parkedCount) },
   { title: "Dead", sortBy: "dead_count", style: "number", cell: (it) => <DeadCount value={it.deadCount} /> },
   { title: "Consumers", sortBy: "consumer_count", style: "number", cell: (it) => count(it.consumerCount) },
-  { title: "In/s", sortBy: "records_in_per_second", style: "number minor", cell: (it) => count(it.recordsInPerSecond) },
-  { title: "Out/s", sortBy: "delivered_per_second", style: "number minor", cell: (it) => count(it.deliveredPerSecond) },
+  { title: "In/s", sortBy: "records_in_rate", style: "number minor", cell: (it) => rate(it.recordsInRate) },
+  { title: "Out/s", sortBy: "delivered_rate", style: "number minor", cell: (it) => rate(it.deliveredRate) },
   {
     title: "Oldest",
     sortBy: "oldest_age_ms",

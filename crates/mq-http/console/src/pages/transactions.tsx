@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { mqctl } from "../command";
+import { flag, mqctl } from "../command";
 import { ago, counted, duration, word } from "../format";
 import { type Transaction, TransactionState } from "../gen/mq/v1/transaction_service_pb";
 import { param } from "../router";
@@ -17,14 +17,14 @@ const TONES: Partial<Record<TransactionState, Tone>> = {
   [TransactionState.COMMITTED]: "good",
 };
 
-function abort({ transactionalId }: Transaction): void {
+function abort({ transactionalId, version }: Transaction): void {
   propose({
     title: `Abort ${transactionalId}`,
     action: "Abort",
     confirmName: transactionalId,
     text: "Its records are never returned to read-committed consumers, and its producer is fenced.",
-    command: () => mqctl("transaction abort", transactionalId),
-    run: (_, validateOnly) => api.transaction.abortTransaction({ transactionalId, validateOnly }),
+    command: () => mqctl("transaction abort", transactionalId, flag("--if-version", version)),
+    run: (_, validateOnly) => api.transaction.abortTransaction({ transactionalId, version, validateOnly }),
     preview: ({ transaction }) =>
       transaction && (
         <Notice tone="warn">
@@ -32,7 +32,10 @@ function abort({ transactionalId }: Transaction): void {
           {[...new Set(transaction.partitions.map((it) => it.topic))].join(", ") || "no topic"}.
         </Notice>
       ),
-    done: () => `Aborted ${transactionalId}.`,
+    done: ({ transaction }) =>
+      transaction?.state === TransactionState.OPEN
+        ? `Aborted ${transactionalId}.`
+        : `The transaction of ${transactionalId} had already been aborted.`,
   });
 }
 

@@ -4,7 +4,7 @@
 import { signal } from "@preact/signals";
 import { api, type Failure, failureOf } from "../api";
 import { word } from "../format";
-import { DeathCause } from "../gen/mq/v1/queue_service_pb";
+import { DeathCause, type DeathFilter } from "../gen/mq/v1/queue_service_pb";
 import { unpackHeaders } from "./amqp";
 import { SNIPPET_BYTES } from "./detail";
 import { unescaped } from "./json";
@@ -16,6 +16,11 @@ export const MATCHES_MAX = 100_000;
 
 /** Not strict, so that text is also found within binary data. */
 const decoder = new TextDecoder();
+
+/** True if the cause or the reason of the death contains the text, whatever the record contains. */
+export function isInReason({ deathCause, deathReason }: Row, text: string): boolean {
+  return [deathReason, word(DeathCause[deathCause])].some((it) => it.toLowerCase().includes(text.toLowerCase()));
+}
 
 /** `needle` is in lower case. */
 function contains({ record, deathCause, deathReason }: Row, needle: string): boolean {
@@ -44,7 +49,7 @@ export interface Searching {
   /** The search could not begin. */
   failure?: Failure;
   matches: Row[];
-  /** The dead letters at the start of the search. Unknown if a leader did not respond. */
+  /** The dead letters at the start of the search. Unknown with a filter, or if a leader did not respond. */
   totalCount?: number;
   scannedCount: number;
   /** Scanned dead letters that do not match by their reason, and whose content the broker could not read. */
@@ -70,6 +75,8 @@ export class DeadLetterSearch {
   constructor(
     private readonly queue: QueueName,
     readonly text: string,
+    /** Limits the search to the dead letters with one reason. */
+    private readonly filter?: DeathFilter,
   ) {}
 
   /** Begins the search, or resumes it. Partitions that have failed are tried again. */
@@ -116,19 +123,20 @@ export class DeadLetterSearch {
       error ? [{ partition, offset: 0n, message: error.message }] : [],
     );
     const totalCount = partitions.reduce((sum, it) => sum + Number(it.deadCount), 0);
-    this.update({ gaps, totalCount: gaps.length > 0 ? undefined : totalCount });
+    this.update({ gaps, totalCount: gaps.length > 0 || this.filter ? undefined : totalCount });
 
     return partitions.filter((it) => it.deadCount > 0n).map(({ partition }) => ({ partition, offset: 0n }));
   }
 
   private async scan(signal: AbortSignal): Promise<void> {
     this.pending ??= await this.plan(signal);
+    const listing = { state: "dead", filter: this.filter } as const;
 
     for (let from = this.pending[0]; from; from = this.pending[0]) {
       if (this.searching.peek().matches.length >= MATCHES_MAX) return this.update({ status: "stopped" });
 
       try {
-        const { rows, nextOffset } = await peek(this.queue, "dead", from, PEEK_RECORDS, { signal });
+        const { rows, nextOffset } = await peek(this.queue, listing, from, PEEK_RECORDS, { signal });
         signal.throwIfAborted();
         this.compare(rows);
 

@@ -5,7 +5,7 @@ import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import { api } from "../api";
-import { byteRate, bytes, compact, duration, localTime } from "../format";
+import { byteRate, bytes, compact, duration, localTime, rate } from "../format";
 import { Metric } from "../gen/mq/v1/stats_service_pb";
 import { usePoll } from "../poll";
 import { numberParam } from "../router";
@@ -47,6 +47,15 @@ const KINDS = {
   "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[Metric.DISK_FREE_BYTES, "minimum"]] },
   Lag: { format: seconds, units: SECOND_UNITS, lines: [[Metric.LAG_SECONDS, "maximum"]] },
   "Records behind": { format: compact, units: COUNT_UNITS, lines: [[Metric.LAG_RECORDS, ""]] },
+  "Queue rates": {
+    format: (value) => `${rate(value)}/s`,
+    units: perSecond(COUNT_UNITS),
+    lines: [
+      [Metric.RECORDS_IN, "published"],
+      [Metric.RECORDS_DELIVERED, "delivered"],
+      [Metric.RECORDS_ACCEPTED, "acknowledged"],
+    ],
+  },
   "Queued records": {
     format: compact,
     units: COUNT_UNITS,
@@ -76,7 +85,8 @@ export function SpanChoice(): VNode {
 export function Plots({ titles, topic, group }: { titles: Title[]; topic?: string; group?: string }): VNode {
   const metrics = titles.flatMap((title) => KINDS[title].lines.map(([metric]): Metric => metric));
   const request = {
-    series: metrics.map((metric) => ({ metric, topic, group })),
+    // What is published to a queue is what is written to its topic.
+    series: metrics.map((metric) => ({ metric, topic, group: metric === Metric.RECORDS_IN ? undefined : group })),
     spanSeconds: numberParam("span") ?? 900,
   };
   const polled = usePoll((options) => api.stats.readHistory(request, options), [request], SAMPLE_MS);
