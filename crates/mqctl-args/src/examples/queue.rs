@@ -56,6 +56,7 @@ Examples:
 
 pub(crate) const REASONS: &str = "\
 Examples:
+  mqctl queue reasons jobs
   mqctl queue reasons jobs workers
   mqctl queue reasons jobs workers -o json
 
