@@ -9,7 +9,7 @@ use mq_raft::{Persist, SendAfterPersist};
 use mq_types::persist::{
     InstallSnapshot, LostReason, Membership, ReplicaHealth, ReplicaWrite, Snapshot, Trim,
 };
-use mq_types::{Index, Message, QuorumId, ReplicaId};
+use mq_types::{Index, Message, Offset, QuorumId, ReplicaId};
 use std::collections::VecDeque;
 
 /// How many messages wait for one write, which on a full disk may take for ever. The oldest are dropped, as a network might
@@ -39,6 +39,8 @@ pub(crate) struct Writes {
     /// durable, the stored commit index stays below the entry. Recovery does not apply entries up to the stored commit
     /// index again, so the effect would be lost.
     commit_barriers: VecDeque<(Index, WriteNumber)>,
+    /// A log start that is applied, but in no write yet, and the first entry that has asked for it. It is a barrier too.
+    deferred_trim: Option<(Index, Offset)>,
 }
 
 /// A write that the shell is carrying out, and what changes once it is durable.
@@ -99,7 +101,7 @@ impl Writes {
     /// `None`: a write is due or in flight.
     pub(crate) fn pack(&self) -> Option<QuietWrites> {
         let Writes { last, commit, segment_size_bytes_max, .. } = *self;
-        let is_at_rest = self.is_quiet() && self.commit_barriers.is_empty();
+        let is_at_rest = self.is_quiet() && self.commit_barriers.is_empty() && self.deferred_trim.is_none();
         is_at_rest.then_some(QuietWrites { last, commit, segment_size_bytes_max })
     }
 
@@ -115,6 +117,7 @@ impl Writes {
             segment_size_bytes_max: None,
             in_flight: VecDeque::new(),
             commit_barriers: VecDeque::new(),
+            deferred_trim: None,
         }
     }
 
@@ -172,11 +175,24 @@ impl Writes {
         number
     }
 
+    /// Keeps the stored commit index below `index` until the log start of that entry is resumed and durable.
+    pub(crate) fn defer_trim(&mut self, index: Index, log_start: Offset) {
+        self.deferred_trim.get_or_insert((index, log_start)).1 = log_start;
+    }
+
+    /// Returns the deferred log start, to which the next write must trim.
+    pub(crate) fn resume_trim(&mut self) -> Option<Offset> {
+        let (index, log_start) = self.deferred_trim.take()?;
+        self.commit_barriers.retain(|(earlier, _)| *earlier < index);
+        self.hold_commit_until_next(index);
+        Some(log_start)
+    }
+
     /// The commit index that the next write stores. The effects of all entries up to this index are durable.
     pub(crate) fn next_commit(&self, applied: Index) -> Index {
-        let durable_to =
-            self.commit_barriers.front().map_or(applied, |oldest| applied.min(oldest.0.previous()));
-        self.commit.max(durable_to)
+        let oldest = self.commit_barriers.front().map(|(index, _)| *index);
+        let barriers = oldest.into_iter().chain(self.deferred_trim.map(|(index, _)| index));
+        self.commit.max(barriers.map(Index::previous).fold(applied, Index::min))
     }
 
     /// Makes a write due if the stored commit index lags. Otherwise only the next entries would store it.
@@ -241,6 +257,7 @@ impl Writes {
         next.evict = None;
         next.roll = false;
         self.commit_barriers.clear();
+        self.deferred_trim = None;
         self.issue_next(Some(persist_number), Some(install), start.prev_index)
     }
 

@@ -179,7 +179,7 @@ impl Partition {
     }
 
     /// Applies a new log start. Returns the number of the write that makes the new log start durable; `None`: the log
-    /// start is that high already.
+    /// start is that high already, or the trim waits for a rebuild.
     fn apply_log_start(
         &mut self,
         offset: Offset,
@@ -203,9 +203,14 @@ impl Partition {
             offset
         };
         self.log_start = offset;
+        turn.event(Event::Trimmed { quorum: status.quorum, log_start: offset });
+        if status.is_rebuilding {
+            // The deleted entries may be the only source of a complete state, for this replica and for the others.
+            writes.defer_trim(index, offset);
+            return None;
+        }
         let number = writes.hold_commit_until_next(index);
         self.trim(offset, status, writes);
-        turn.event(Event::Trimmed { quorum: status.quorum, log_start: offset });
         Some(number)
     }
 
@@ -486,7 +491,12 @@ impl StateMachine for Partition {
         true
     }
 
-    fn end_turn(&mut self, status: &ReplicaStatus, _writes: &mut Writes, turn: &mut Turn) {
+    fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn) {
+        if !status.is_rebuilding
+            && let Some(log_start) = writes.resume_trim()
+        {
+            self.trim(log_start, status, writes);
+        }
         for pending in std::mem::take(&mut self.ready_replies) {
             self.reply(pending, status, turn);
         }

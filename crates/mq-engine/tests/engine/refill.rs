@@ -1,14 +1,14 @@
 //! Replicas that restart without a part of their state, or without all of it, and get it from the others.
 
-use crate::brokers::{Cluster, broker_options};
+use crate::brokers::{Cluster, broker_options, new_topic};
 use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
 use crate::shell::Broker;
 use mq_engine::{Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage};
 use mq_log::{Disk, DiskFile, MemDisk};
-use mq_model::api::{Error, Request};
+use mq_model::api::{Acks, Error, Request};
 use mq_model::controller;
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Offset, QuorumId, ReplicaId, TopicId};
 use std::path::{Path, PathBuf};
 
 const CONTROLLER: QuorumId = QuorumId::CONTROLLER;
@@ -318,6 +318,48 @@ fn replicas_that_each_have_another_corrupt_entry_replay_their_healed_logs() {
     assert!((0..3).all(|at| is_complete(&cluster, at)));
     assert_eq!(health(&cluster, QUORUM), [ReplicaHealth::Sound; 3]);
     assert_eq!(ids.map(|id| send(&mut cluster, id, 0)), [1, 2, 3].map(|offset| Ok((offset, true))));
+}
+
+#[test]
+fn a_trim_waits_until_the_replicas_have_replayed_the_entries_that_it_removes() {
+    let mut cluster = Cluster::of(3);
+    let mut request = new_topic(3);
+    if let controller::Request::CreateTopic { configs, .. } = &mut request {
+        configs.insert("segment.bytes".to_owned(), "65536".to_owned());
+    }
+    cluster.control(&request).expect("the name is free");
+    cluster.run_passes();
+    cluster.pass(3_000);
+    let ids = [0x1111_i64, 0x2222, 0x3333];
+    ids.into_iter().for_each(|id| assert!(send(&mut cluster, id, 0).is_ok()));
+    let leader = cluster.leader(QUORUM);
+    for _ in 0..30 {
+        cluster.brokers[leader].produce(QUORUM, 1_000, Acks::Majority);
+        cluster.settle();
+    }
+    cluster.pass(500);
+
+    // Only the leader learns that the deletion is committed, and it loses the snapshot that it has stored for it.
+    cluster.brokers[leader].ask(Request::DeleteRecords {
+        quorum: QUORUM,
+        before: None,
+        validate_only: false,
+    });
+    cluster.settle();
+    for (at, id) in ids.into_iter().enumerate().filter(|(at, _)| *at != leader) {
+        assert_eq!(cluster.brokers[at].views[&QUORUM].log_start, Offset(0));
+        cluster.restart(at, |disk| corrupt_frame(disk, QUORUM, &id.to_be_bytes()));
+        assert!(!is_complete(&cluster, at));
+    }
+    restart_without_snapshot(&mut cluster, &[leader], QUORUM);
+    cluster.pass(30_000);
+
+    for at in 0..3 {
+        assert!(is_complete(&cluster, at), "at {at}");
+        cluster.restart(at, |_| ());
+        cluster.brokers[at].turn();
+        assert_eq!(cluster.brokers[at].views[&QUORUM].log_start, Offset(30_003));
+    }
 }
 
 #[test]
