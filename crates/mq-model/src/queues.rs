@@ -16,9 +16,9 @@ pub use crate::store::queues::{
     Ending, Failures, FoundJob, FoundJobs, Item, JobChange, JobName, JobQuery, JobRef, JobResult, JobState,
     JobStatus, JobStatuses, KeptLock, KeptLocks, KeyRest, KeyRests, Loan, LoanId, LossCause, LostLock,
     Member, NewJob, NewJobs, OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence,
-    Progress, ProvisionalRollback, Pull, Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role,
-    RunningJob, Selection, Session, Status, StoredJob, StoredOutcome, Summary, Token, Tokens, Totals,
-    TtlChange, TtlPeriod, Verdict,
+    Progress, ProvisionalRollback, Pull, Pulled, QueueCommand, QueueCommands, Recall, ReplacedJobs, Request,
+    Resolve, Role, RunningJob, Selection, Session, Status, StoredJob, StoredOutcome, Summary, Token, Tokens,
+    Totals, TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use jobs::{JOB_ID_HEADER, JOBS, PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};

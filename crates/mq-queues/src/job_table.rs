@@ -3,12 +3,14 @@
 //! A pending job is in two maps. Everything that only some jobs have is kept apart.
 
 use crate::offset_map::OffsetMap;
-use mq_model::queues::{Ending, JobName, StoredJob, StoredOutcome};
+use mq_model::queues::{Ending, JobName, ReplacedJobs, StoredJob, StoredOutcome};
 use mq_types::Offset;
 use mq_types::batch::KeyHash;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
+/// Stands for the queue of an outcome from a time without queues, and for all queues that a job does not list.
+pub(crate) const NO_QUEUE: u64 = 0;
 /// The memory of a job and of its name's index, with the room that their pages and nodes leave unused.
 const JOB_BYTES: u64 = 96;
 /// The memory of an entry in a map of numbers.
@@ -51,7 +53,9 @@ pub(crate) struct JobTable {
     /// The named jobs, by the first 64 bits of their names.
     names: BTreeSet<(u64, Offset)>,
     dues_ms: BTreeMap<Offset, i64>,
-    replaced_from: BTreeMap<Offset, Offset>,
+    /// By job and queue.
+    replaced_from: BTreeMap<(Offset, u64), Offset>,
+    successors: BTreeMap<Offset, Offset>,
     /// By job and queue.
     outcomes: BTreeMap<(Offset, u64), JobOutcome>,
     /// The outcomes by queue and time.
@@ -65,7 +69,7 @@ impl JobTable {
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
-        let numbers_count = self.dues_ms.len() + self.replaced_from.len();
+        let numbers_count = self.dues_ms.len() + self.replaced_from.len() + self.successors.len();
         self.jobs.len() as u64 * JOB_BYTES + numbers_count as u64 * NUMBER_BYTES + self.outcomes_bytes
     }
 
@@ -104,9 +108,28 @@ impl JobTable {
         }
     }
 
-    /// The offsets at which this job is found by its name: its own, and those of the jobs that it has replaced.
-    pub(crate) fn stands_for(&self, offset: Offset) -> RangeInclusive<Offset> {
-        self.replaced_from.get(&offset).copied().unwrap_or(offset)..=offset
+    /// The oldest job for which this one stands in a queue: itself, or one that it has replaced there.
+    pub(crate) fn first_replaced(&self, offset: Offset, queue: u64) -> Offset {
+        let first = [queue, NO_QUEUE].into_iter().find_map(|queue| self.replaced_from.get(&(offset, queue)));
+        first.copied().unwrap_or(offset)
+    }
+
+    /// The same for any queue.
+    pub(crate) fn first_replaced_anywhere(&self, offset: Offset) -> Offset {
+        self.replaced_by(offset).map(|(_, first)| first).min().unwrap_or(offset)
+    }
+
+    fn replaced_by(&self, offset: Offset) -> impl Iterator<Item = (u64, Offset)> {
+        self.replaced_from.range((offset, 0)..=(offset, u64::MAX)).map(|((_, queue), first)| (*queue, *first))
+    }
+
+    pub(crate) fn successor(&self, offset: Offset) -> Option<Offset> {
+        self.successors.get(&offset).copied()
+    }
+
+    /// Notes that a job follows this one, unless another does.
+    pub(crate) fn note_successor(&mut self, offset: Offset, successor: Offset) {
+        self.successors.entry(offset).or_insert(successor);
     }
 
     pub(crate) fn outcome(&self, offset: Offset, queue: u64) -> Option<&JobOutcome> {
@@ -149,7 +172,7 @@ impl JobTable {
 
     /// Adds a job, in the place of any that has its offset.
     pub(crate) fn insert(&mut self, stored: StoredJob) {
-        let StoredJob { offset, name, call, owner, due_ms, replaced_from, outcomes } = stored;
+        let StoredJob { offset, name, call, owner, due_ms, replaced, outcomes, successor } = stored;
         let offset = Offset(offset);
         self.remove(offset);
 
@@ -158,7 +181,8 @@ impl JobTable {
         self.jobs.insert(offset, job);
         self.names.extend(job.name().map(|name| (name.high, offset)));
         self.dues_ms.extend(due_ms.map(|due_ms| (offset, due_ms)));
-        self.replaced_from.extend(replaced_from.map(|first| (offset, Offset(first))));
+        self.replaced_from.extend(replaced.iter().map(|it| ((offset, it.queue), Offset(it.first_offset))));
+        self.successors.extend(successor.map(|next| (offset, Offset(next))));
         for StoredOutcome { queue, at_ms, ending } in outcomes {
             self.set_outcome(offset, queue, Some(JobOutcome { at_ms, ending }));
         }
@@ -170,7 +194,8 @@ impl JobTable {
             self.names.remove(&(name.high, offset));
         }
         self.dues_ms.remove(&offset);
-        self.replaced_from.remove(&offset);
+        self.successors.remove(&offset);
+        self.replaced_from.extract_if((offset, 0)..=(offset, u64::MAX), |_, _| true).for_each(drop);
         for queue in Vec::from_iter(self.outcomes_of(offset).map(|(queue, _)| queue)) {
             self.set_outcome(offset, queue, None);
         }
@@ -184,7 +209,10 @@ impl JobTable {
             call: job.call,
             owner: job.owner,
             due_ms: self.due_ms(offset),
-            replaced_from: self.replaced_from.get(&offset).map(|first| first.0),
+            replaced: Vec::from_iter(
+                self.replaced_by(offset).map(|(queue, first)| ReplacedJobs { queue, first_offset: first.0 }),
+            ),
+            successor: self.successor(offset).map(|next| next.0),
             outcomes: Vec::from_iter(self.outcomes_of(offset).map(|(queue, outcome)| StoredOutcome {
                 queue,
                 at_ms: outcome.at_ms,

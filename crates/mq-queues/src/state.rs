@@ -161,10 +161,11 @@ impl QueueState {
         state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
 
         let renumber_job = |mut job: StoredJob| {
-            job.outcomes.retain_mut(|outcome| {
-                let new_id = new_ids.get(&outcome.queue).inspect(|new_id| outcome.queue = **new_id);
-                new_id.is_some() || outcome.queue == NO_QUEUE
-            });
+            let renumber = |queue: &mut u64| {
+                new_ids.get(queue).inspect(|new_id| *queue = **new_id).is_some() || *queue == NO_QUEUE
+            };
+            job.outcomes.retain_mut(|outcome| renumber(&mut outcome.queue));
+            job.replaced.retain_mut(|replaced| renumber(&mut replaced.queue));
             job
         };
         state.jobs = state.jobs.stored(Offset(0)..end).map(renumber_job).collect();

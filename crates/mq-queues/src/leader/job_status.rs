@@ -14,13 +14,17 @@ const PROGRESS_NOTES_MAX_COUNT: usize = 16_384;
 /// When a worker should report again while there are that many, in ms.
 const PROGRESS_RETRY_MS: u32 = 1_000;
 
-/// The offsets of the jobs that a reference may mean, from the oldest. Each queue sees the first that it knows.
+/// The offsets of the jobs that a reference means in any queue, from the oldest.
 pub(super) fn candidates(job: &JobRef, state: &QueueState) -> Vec<Offset> {
+    standing_for(job, state, |offset| state.jobs.first_replaced_anywhere(offset))
+}
+
+fn standing_for(job: &JobRef, state: &QueueState, first_replaced: impl Fn(Offset) -> Offset) -> Vec<Offset> {
     let Some(name) = job.name else { return Vec::from_iter(job.offset.map(Offset)) };
     let Some(asked) = job.offset.map(Offset).or_else(|| state.jobs.named(name).next_back()) else {
         return Vec::new();
     };
-    state.jobs.named(name).filter(|offset| state.jobs.stands_for(*offset).contains(&asked)).collect()
+    state.jobs.named(name).filter(|offset| (first_replaced(*offset)..=*offset).contains(&asked)).collect()
 }
 
 /// Whether a caller that may see only the jobs of `owner` must not see this one.
@@ -39,7 +43,8 @@ pub(super) fn job_status(
 ) -> JobStatus {
     let state = context.state;
     let queue = if queue == NO_QUEUE { state.queue_ids().next().unwrap_or(NO_QUEUE) } else { queue };
-    let known = candidates(job, state).into_iter().find_map(|offset| {
+    let offsets = standing_for(job, state, |offset| state.jobs.first_replaced(offset, queue));
+    let known = offsets.into_iter().find_map(|offset| {
         if is_forbidden(offset, owner, state) {
             return Some(JobStatus { is_forbidden: true, ..JobStatus::default() });
         }

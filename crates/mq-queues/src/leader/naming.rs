@@ -37,14 +37,14 @@ impl NamesInFlight {
     /// The job that stands for a new one.
     fn find_job(&self, new: &NewJob, state: &QueueState) -> FoundJob {
         let in_flight = || self.named(new.name).filter(|_| !planted!("names_in_flight_ignored"));
-        let applied =
-            state.jobs.named(new.name).filter_map(|offset| Some((offset, state.jobs.get(offset)?.call)));
+        let namesakes = Vec::from_iter(state.jobs.named(new.name));
+        let applied = namesakes.iter().filter_map(|&offset| Some((offset, state.jobs.get(offset)?.call)));
         let repeated = applied.chain(in_flight()).find(|(_, call)| *call == new.call && new.call != 0);
         if let Some((offset, _)) = repeated.filter(|_| !planted!("repeated_enqueue_runs_again")) {
             return FoundJob { offset: Some(offset.0), is_repeat: true };
         }
 
-        let pending = || state.jobs.named(new.name).rfind(|offset| state.is_pending(*offset));
+        let pending = || namesakes.iter().copied().rfind(|offset| state.is_pending(*offset));
         let newest = in_flight().next_back().map(|(offset, _)| offset).or_else(pending);
         FoundJob { offset: newest.filter(|_| !new.replaces).map(|offset| offset.0), is_repeat: false }
     }

@@ -5,18 +5,17 @@
 
 use super::{QueueState, Transitions};
 use crate::backlog::{ALL, Transition};
+pub(crate) use crate::job_table::NO_QUEUE;
 use crate::job_table::{Job, JobOutcome};
 use mq_model::queues::{
-    Change, Deferral, Ending, JobName, JobState, NewJob, NewJobs, RunningJob, Status, StoredJob,
+    Change, Deferral, Ending, JobName, JobState, NewJob, NewJobs, ReplacedJobs, RunningJob, Status, StoredJob,
 };
 use mq_types::{Offset, planted};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The due time of a job that waits for the running job which it has replaced: the end of the year 9999.
 pub(crate) const BLOCKED_UNTIL_MS: i64 = 253_402_300_799_998;
-/// Stands for the queue of an outcome from a time without queues.
-pub(crate) const NO_QUEUE: u64 = 0;
 /// How many jobs that have ended are remembered for one name. Each enqueue and each lookup examines all of them.
 const ENDED_PER_NAME_MAX_COUNT: usize = 16;
 /// Cancelled and replaced jobs are recalled, so that later queues skip them, while a partition has fewer runs of recalls than this.
@@ -71,7 +70,10 @@ impl QueueState {
                 continue;
             }
             for offset in Vec::from_iter(self.jobs.within(offsets.clone())) {
-                names.extend(self.jobs.get(offset).and_then(Job::name));
+                // A search by name is the greatest cost of a job, and only a successor can be blocked.
+                if self.jobs.successor(offset).is_some() {
+                    names.extend(self.jobs.get(offset).and_then(Job::name));
+                }
                 if to.is_none() {
                     let death =
                         from.death.as_deref().filter(|_| !planted!("settled_dead_job_changes_outcome"));
@@ -109,18 +111,21 @@ impl QueueState {
         for (offset, &NewJob { name, call, replaces, due_ms }) in Offset::each(batch).zip(&new.jobs) {
             let (pending, ended): (Vec<_>, Vec<_>) =
                 self.jobs.named(name).partition(|earlier| self.is_pending(*earlier));
+            if let Some(newest) = pending.last().max(ended.last()) {
+                self.jobs.note_successor(*newest, offset);
+            }
             ended.iter().rev().skip(ENDED_PER_NAME_MAX_COUNT - 1).for_each(|old| self.jobs.remove(*old));
 
-            let replaced = pending.iter().filter(|_| replaces);
-            let replaced_from = replaced.filter_map(|earlier| self.replace(*earlier, &running, entry)).min();
+            let replaced =
+                if replaces { self.replace(&pending, offset, &running, entry) } else { Vec::new() };
             self.jobs.insert(StoredJob {
                 offset: offset.0,
                 name: Some(name),
                 call,
                 owner: new.owner,
                 due_ms,
-                replaced_from: replaced_from.map(|first| first.0),
-                outcomes: Vec::new(),
+                replaced,
+                ..StoredJob::default()
             });
 
             if !pending.is_empty() && !planted!("replacement_overtakes_running_job") {
@@ -129,31 +134,51 @@ impl QueueState {
         }
     }
 
-    /// Settles a job wherever it is not running. If it has done so anywhere, returns the first offset that the job stood for.
+    /// Settles the `pending` jobs of a name wherever they are not running, and returns those for which the `new` job stands.
+    ///
+    /// It stands for a range of offsets, which must not include a job that has an outcome of its own. Once that was forgotten, the job
+    /// would have the outcome of the new one. So the jobs before such a job are cancelled instead.
     fn replace(
         &mut self,
-        offset: Offset,
+        pending: &[Offset],
+        new: Offset,
         running: &BTreeSet<RunningJob>,
         entry: &mut Applying<'_>,
-    ) -> Option<Offset> {
-        let first = *self.jobs.stands_for(offset).start();
-        let is_waiting = |queue: &u64| {
-            self.is_unfinished(*queue, offset)
-                && !running.contains(&RunningJob { queue: *queue, offset: offset.0 })
-        };
-        let queues = Vec::from_iter(self.queue_ids().filter(is_waiting));
-        if queues.len() == self.backlogs.len() && self.recalls_jobs() {
-            self.recalled.extend([offset.alone(), self.location(offset).alone()]);
+    ) -> Vec<ReplacedJobs> {
+        let mut firsts = BTreeMap::from_iter(self.queue_ids().map(|queue| (queue, new)));
+        if firsts.is_empty() {
+            firsts.insert(NO_QUEUE, new);
         }
-        if self.backlogs.is_empty() {
-            self.end_without_queue(offset, None, entry);
-            return Some(first);
+        let cancellation = Ending::of(JobState::Cancelled);
+
+        for &offset in pending.iter().rev() {
+            let is_waiting = |queue: &u64| {
+                self.is_unfinished(*queue, offset)
+                    && !running.contains(&RunningJob { queue: *queue, offset: offset.0 })
+            };
+            let queues = Vec::from_iter(self.queue_ids().filter(is_waiting));
+            if queues.len() == self.backlogs.len() && self.recalls_jobs() {
+                self.recalled.extend([offset.alone(), self.location(offset).alone()]);
+            }
+
+            let successor = self.jobs.successor(offset).unwrap_or(new);
+            for (&queue, first) in firsts.iter_mut().filter(|it| *it.0 == NO_QUEUE || queues.contains(it.0)) {
+                let is_adjacent = successor >= *first || planted!("replacement_stands_for_ended_job");
+                if is_adjacent {
+                    *first = self.jobs.first_replaced(offset, queue);
+                }
+                let ending = (!is_adjacent).then_some(&cancellation);
+                match queue {
+                    NO_QUEUE => self.end_without_queue(offset, ending.cloned(), entry),
+                    _ => self.change((queue, offset.alone()), &Change::Settle(()), ending, entry),
+                }
+            }
         }
 
-        for queue in &queues {
-            self.change((*queue, offset.alone()), &Change::Settle(()), None, entry);
-        }
-        (!queues.is_empty()).then_some(first)
+        let everywhere = firsts.values().copied().max().unwrap_or(new);
+        let exceptions = firsts.into_iter().filter(|(_, first)| *first < everywhere);
+        let listed = (everywhere < new).then_some((NO_QUEUE, everywhere)).into_iter().chain(exceptions);
+        listed.map(|(queue, first)| ReplacedJobs { queue, first_offset: first.0 }).collect()
     }
 
     /// Parks a new job in the queues that have not finished all earlier jobs with its name.

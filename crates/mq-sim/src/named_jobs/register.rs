@@ -158,7 +158,11 @@ impl Register {
         match state {
             JobState::Succeeded => !job.accepted.is_empty(),
             JobState::Dead => job.is_rejected || job.deliveries_count >= ATTEMPTS_MAX,
-            JobState::Cancelled => actions.any(|action| matches!(action, Action::Cancel(_))),
+            // A replacement cancels a job if another lies between them, which has ended by itself.
+            JobState::Cancelled => {
+                let is_overtaken = self.replacements(offset).any(|it| it != self.successors(offset)[0]);
+                is_overtaken || actions.any(|action| matches!(action, Action::Cancel(_)))
+            }
             JobState::Purged => actions.any(|action| matches!(action, Action::Purge { .. })),
             JobState::Deleted => actions.any(|action| matches!(action, Action::Trim { .. })),
             _ => false,
@@ -332,7 +336,7 @@ impl Register {
             return Err(format!("J6: the job at {other} cannot have replaced it"));
         }
         let job = &self.jobs[offset as usize].queues[queue];
-        if job.outcome.is_some() && !job.is_redriven && !self.may_be_forgotten(offset, now) {
+        if job.outcome.is_some() && !job.is_redriven {
             return Err(format!("J7: it was replaced after the outcome {:?}", job.outcome));
         }
 

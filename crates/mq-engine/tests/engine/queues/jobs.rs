@@ -359,3 +359,20 @@ fn a_replacement_keeps_a_time_that_it_gets_while_the_running_job_ends() {
     queue.broker.pass(5_100);
     assert_eq!(queue.pull_all(), [1]);
 }
+
+#[test]
+fn a_job_with_its_own_outcome_never_gets_that_of_a_later_replacement() {
+    let mut queue = Queue::with(&[("outcome.ttl.ms", "10000")]);
+    assert!(queue.enqueue(job(0)));
+    let running = queue.pull(1);
+    assert!(queue.enqueue(replacing(0)));
+    queue.change_job(at(0, 1), None).expect("it is pending");
+    queue.ack(Verdict::Release, &running);
+    let mut queue = queue.restarted();
+    queue.broker.pass(11_000);
+
+    assert!(queue.enqueue(replacing(0)));
+    queue.change_job(at(0, 1), None).expect("it leads");
+    assert_eq!(queue.run_all(b"done"), 1);
+    assert_eq!([0, 1, 2].map(|offset| queue.state(at(0, offset))), [Cancelled, Unknown, Succeeded]);
+}
