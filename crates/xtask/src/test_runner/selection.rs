@@ -113,6 +113,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/release/fixtures::level_14::standby::the_primary",
     "mq-tests/release/fixtures::level_14::standby::the_promoted_cluster",
     "mq-tests/release/fixtures::level_14::standby::the_standby_is_promoted",
+    "mq-tests/release/fixtures::level_16::behind::",
     "mq-tests/release/fixtures::restoring::",
     "mq-tests/release/fixtures::the_comparison",
     "mq-tests/release/fixtures::the_director",
