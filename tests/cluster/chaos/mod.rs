@@ -24,6 +24,7 @@ mod processes;
 mod proxy;
 mod run;
 mod transactions;
+mod upgraded_features;
 mod upgraded_keys;
 mod upgrades;
 mod workload;
