@@ -67,14 +67,24 @@ from_message! { topic: v1::Topic =>
         pub configs: BTreeMap<String, String>,
         /// Null if the topic is not in the trash.
         pub deleted_at_ms: Option<i64> = time_ms(topic.deleted_at),
-        /// This and the next are only in the list of the trash, and absent while a leader does not answer.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        pub size_bytes: Option<i64>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        pub record_count: Option<i64>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         pub partitions: Vec<Partition> =
             topic.partitions.into_iter().map(|partition| Partition::new(&topic.name, partition)).collect(),
+    }
+}
+
+/// `topic trash list`. The size and the count are null while a leader does not answer.
+#[derive(Debug, Serialize)]
+pub struct TrashedTopic {
+    #[serde(flatten)]
+    pub topic: Topic,
+    pub size_bytes: Option<i64>,
+    pub record_count: Option<i64>,
+}
+
+impl From<v1::Topic> for TrashedTopic {
+    fn from(topic: v1::Topic) -> TrashedTopic {
+        TrashedTopic { size_bytes: topic.size_bytes, record_count: topic.record_count, topic: topic.into() }
     }
 }
 

@@ -144,8 +144,11 @@ type Topic struct {
 	Configs           map[string]string      `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // only the configs that are set on the topic; DescribeConfigs returns all
 	Partitions        []*Partition           `protobuf:"bytes,6,rep,name=partitions,proto3" json:"partitions,omitempty"`                                                                     // empty in ListTopics
 	DeletedAt         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`                                                      // set: the topic is in the trash
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// This and the next are set only in a list of the trash, and if all leaders answer. They are as in TopicStats.
+	SizeBytes     *int64 `protobuf:"varint,8,opt,name=size_bytes,json=sizeBytes,proto3,oneof" json:"size_bytes,omitempty"`
+	RecordCount   *int64 `protobuf:"varint,9,opt,name=record_count,json=recordCount,proto3,oneof" json:"record_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -225,6 +228,20 @@ func (x *Topic) GetDeletedAt() *timestamppb.Timestamp {
 		return x.DeletedAt
 	}
 	return nil
+}
+
+func (x *Topic) GetSizeBytes() int64 {
+	if x != nil && x.SizeBytes != nil {
+		return *x.SizeBytes
+	}
+	return 0
+}
+
+func (x *Topic) GetRecordCount() int64 {
+	if x != nil && x.RecordCount != nil {
+		return *x.RecordCount
+	}
+	return 0
 }
 
 type Partition struct {
@@ -1384,7 +1401,8 @@ type AlterConfigsRequest struct {
 	ValidateOnly bool                   `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // reports `deletions` instead of failing because of them
 	// Also make a change that can delete existing records. Otherwise it fails with INVALID_REQUEST for this field, and the
 	// message gives their number.
-	AllowDeletions bool `protobuf:"varint,6,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"`
+	AllowDeletions bool   `protobuf:"varint,6,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"`
+	TopicId        []byte `protobuf:"bytes,7,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"` // only with CONFIG_SCOPE_TOPIC
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1461,12 +1479,21 @@ func (x *AlterConfigsRequest) GetAllowDeletions() bool {
 	return false
 }
 
+func (x *AlterConfigsRequest) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
 type AlterConfigsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Configs       []*Config              `protobuf:"bytes,1,rep,name=configs,proto3" json:"configs,omitempty"`     // the changed configs with their new values
-	Deletions     []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // for people: how the change can delete existing records, and how many
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Configs   []*Config              `protobuf:"bytes,1,rep,name=configs,proto3" json:"configs,omitempty"`     // the changed configs with their new values
+	Deletions []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // for people: how the change can delete existing records, and how many
+	// If a topic's retention time or size falls: its partitions that have records and whose leaders answer.
+	RetentionEffects []*RetentionEffect `protobuf:"bytes,3,rep,name=retention_effects,json=retentionEffects,proto3" json:"retention_effects,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AlterConfigsResponse) Reset() {
@@ -1513,6 +1540,74 @@ func (x *AlterConfigsResponse) GetDeletions() []string {
 	return nil
 }
 
+func (x *AlterConfigsResponse) GetRetentionEffects() []*RetentionEffect {
+	if x != nil {
+		return x.RetentionEffects
+	}
+	return nil
+}
+
+// The records of a partition that lie beyond a new retention limit. They are deleted as whole segments, so some may stay longer.
+type RetentionEffect struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	RecordCount   int64                  `protobuf:"varint,2,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`    // the stored offsets
+	ExpiredCount  int64                  `protobuf:"varint,3,opt,name=expired_count,json=expiredCount,proto3" json:"expired_count,omitempty"` // the oldest of them; for a size limit, estimated from their average size
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetentionEffect) Reset() {
+	*x = RetentionEffect{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionEffect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionEffect) ProtoMessage() {}
+
+func (x *RetentionEffect) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionEffect.ProtoReflect.Descriptor instead.
+func (*RetentionEffect) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *RetentionEffect) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RetentionEffect) GetRecordCount() int64 {
+	if x != nil {
+		return x.RecordCount
+	}
+	return 0
+}
+
+func (x *RetentionEffect) GetExpiredCount() int64 {
+	if x != nil {
+		return x.ExpiredCount
+	}
+	return 0
+}
+
 type ApplyStateRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	File           []byte                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`                                                                                     // TOML in UTF-8 or UTF-16
@@ -1526,7 +1621,7 @@ type ApplyStateRequest struct {
 
 func (x *ApplyStateRequest) Reset() {
 	*x = ApplyStateRequest{}
-	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1633,7 @@ func (x *ApplyStateRequest) String() string {
 func (*ApplyStateRequest) ProtoMessage() {}
 
 func (x *ApplyStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1646,7 @@ func (x *ApplyStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyStateRequest.ProtoReflect.Descriptor instead.
 func (*ApplyStateRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ApplyStateRequest) GetFile() []byte {
@@ -1604,7 +1699,7 @@ type ApplyStateResponse struct {
 
 func (x *ApplyStateResponse) Reset() {
 	*x = ApplyStateResponse{}
-	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1711,7 @@ func (x *ApplyStateResponse) String() string {
 func (*ApplyStateResponse) ProtoMessage() {}
 
 func (x *ApplyStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1724,7 @@ func (x *ApplyStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyStateResponse.ProtoReflect.Descriptor instead.
 func (*ApplyStateResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ApplyStateResponse) GetProblems() []string {
@@ -1674,6 +1769,132 @@ func (x *ApplyStateResponse) GetUnlisted() []string {
 	return nil
 }
 
+type ParseQuantityRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Text:
+	//
+	//	*ParseQuantityRequest_Duration
+	//	*ParseQuantityRequest_Size
+	Text          isParseQuantityRequest_Text `protobuf_oneof:"text"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ParseQuantityRequest) Reset() {
+	*x = ParseQuantityRequest{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParseQuantityRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParseQuantityRequest) ProtoMessage() {}
+
+func (x *ParseQuantityRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParseQuantityRequest.ProtoReflect.Descriptor instead.
+func (*ParseQuantityRequest) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ParseQuantityRequest) GetText() isParseQuantityRequest_Text {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *ParseQuantityRequest) GetDuration() string {
+	if x != nil {
+		if x, ok := x.Text.(*ParseQuantityRequest_Duration); ok {
+			return x.Duration
+		}
+	}
+	return ""
+}
+
+func (x *ParseQuantityRequest) GetSize() string {
+	if x != nil {
+		if x, ok := x.Text.(*ParseQuantityRequest_Size); ok {
+			return x.Size
+		}
+	}
+	return ""
+}
+
+type isParseQuantityRequest_Text interface {
+	isParseQuantityRequest_Text()
+}
+
+type ParseQuantityRequest_Duration struct {
+	Duration string `protobuf:"bytes,1,opt,name=duration,proto3,oneof"` // e.g. "90s", "1h 30m" or "7d"
+}
+
+type ParseQuantityRequest_Size struct {
+	Size string `protobuf:"bytes,2,opt,name=size,proto3,oneof"` // e.g. "500", "10MB" or "1.5 GiB"
+}
+
+func (*ParseQuantityRequest_Duration) isParseQuantityRequest_Text() {}
+
+func (*ParseQuantityRequest_Size) isParseQuantityRequest_Text() {}
+
+type ParseQuantityResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         int64                  `protobuf:"varint,1,opt,name=value,proto3" json:"value,omitempty"` // in ms or in bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ParseQuantityResponse) Reset() {
+	*x = ParseQuantityResponse{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParseQuantityResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParseQuantityResponse) ProtoMessage() {}
+
+func (x *ParseQuantityResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParseQuantityResponse.ProtoReflect.Descriptor instead.
+func (*ParseQuantityResponse) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ParseQuantityResponse) GetValue() int64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
 type ExportStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1682,7 +1903,7 @@ type ExportStateRequest struct {
 
 func (x *ExportStateRequest) Reset() {
 	*x = ExportStateRequest{}
-	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1915,7 @@ func (x *ExportStateRequest) String() string {
 func (*ExportStateRequest) ProtoMessage() {}
 
 func (x *ExportStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1928,7 @@ func (x *ExportStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportStateRequest.ProtoReflect.Descriptor instead.
 func (*ExportStateRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{28}
 }
 
 type ExportStateResponse struct {
@@ -1719,7 +1940,7 @@ type ExportStateResponse struct {
 
 func (x *ExportStateResponse) Reset() {
 	*x = ExportStateResponse{}
-	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1731,7 +1952,7 @@ func (x *ExportStateResponse) String() string {
 func (*ExportStateResponse) ProtoMessage() {}
 
 func (x *ExportStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	mi := &file_mq_v1_admin_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1744,7 +1965,7 @@ func (x *ExportStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportStateResponse.ProtoReflect.Descriptor instead.
 func (*ExportStateResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExportStateResponse) GetFile() string {
@@ -1758,7 +1979,7 @@ var File_mq_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	"\x19mq/v1/admin_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11mq/v1/error.proto\x1a\x12mq/v1/record.proto\"\xec\x02\n" +
+	"\x19mq/v1/admin_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11mq/v1/error.proto\x1a\x12mq/v1/record.proto\"\xd8\x03\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12'\n" +
@@ -1769,10 +1990,15 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"partitions\x18\x06 \x03(\v2\x10.mq.v1.PartitionR\n" +
 	"partitions\x129\n" +
 	"\n" +
-	"deleted_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tdeletedAt\x1a:\n" +
+	"deleted_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tdeletedAt\x12\"\n" +
+	"\n" +
+	"size_bytes\x18\b \x01(\x03H\x00R\tsizeBytes\x88\x01\x01\x12&\n" +
+	"\frecord_count\x18\t \x01(\x03H\x01R\vrecordCount\x88\x01\x01\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_size_bytesB\x0f\n" +
+	"\r_record_count\"\x87\x01\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\x05R\bleaderId\x12!\n" +
@@ -1854,20 +2080,26 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04keys\x18\x03 \x03(\tR\x04keys\"B\n" +
 	"\x17DescribeConfigsResponse\x12'\n" +
-	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xa6\x02\n" +
+	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xc1\x02\n" +
 	"\x13AlterConfigsRequest\x12(\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x12.mq.v1.ConfigScopeR\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
 	"\x03set\x18\x03 \x03(\v2#.mq.v1.AlterConfigsRequest.SetEntryR\x03set\x12\x14\n" +
 	"\x05unset\x18\x04 \x03(\tR\x05unset\x12#\n" +
 	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12'\n" +
-	"\x0fallow_deletions\x18\x06 \x01(\bR\x0eallowDeletions\x1a6\n" +
+	"\x0fallow_deletions\x18\x06 \x01(\bR\x0eallowDeletions\x12\x19\n" +
+	"\btopic_id\x18\a \x01(\fR\atopicId\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa2\x01\n" +
 	"\x14AlterConfigsResponse\x12'\n" +
 	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\x12\x1c\n" +
-	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\x90\x02\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\x12C\n" +
+	"\x11retention_effects\x18\x03 \x03(\v2\x16.mq.v1.RetentionEffectR\x10retentionEffects\"w\n" +
+	"\x0fRetentionEffect\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
+	"\frecord_count\x18\x02 \x01(\x03R\vrecordCount\x12#\n" +
+	"\rexpired_count\x18\x03 \x01(\x03R\fexpiredCount\"\x90\x02\n" +
 	"\x11ApplyStateRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\fR\x04file\x12E\n" +
 	"\tpasswords\x18\x02 \x03(\v2'.mq.v1.ApplyStateRequest.PasswordsEntryR\tpasswords\x12'\n" +
@@ -1883,7 +2115,13 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\achanges\x18\x03 \x03(\tR\achanges\x12\x14\n" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\x120\n" +
 	"\x14remaining_step_count\x18\x05 \x01(\x05R\x12remainingStepCount\x12\x1a\n" +
-	"\bunlisted\x18\x06 \x03(\tR\bunlisted\"\x14\n" +
+	"\bunlisted\x18\x06 \x03(\tR\bunlisted\"R\n" +
+	"\x14ParseQuantityRequest\x12\x1c\n" +
+	"\bduration\x18\x01 \x01(\tH\x00R\bduration\x12\x14\n" +
+	"\x04size\x18\x02 \x01(\tH\x00R\x04sizeB\x06\n" +
+	"\x04text\"-\n" +
+	"\x15ParseQuantityResponse\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\x03R\x05value\"\x14\n" +
 	"\x12ExportStateRequest\")\n" +
 	"\x13ExportStateResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file*\xaa\x01\n" +
@@ -1899,7 +2137,7 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x15CONFIG_SOURCE_DEFAULT\x10\x01\x12\x18\n" +
 	"\x14CONFIG_SOURCE_STATIC\x10\x02\x12\x19\n" +
 	"\x15CONFIG_SOURCE_CLUSTER\x10\x03\x12\x16\n" +
-	"\x12CONFIG_SOURCE_SELF\x10\x042\xae\x06\n" +
+	"\x12CONFIG_SOURCE_SELF\x10\x042\xfa\x06\n" +
 	"\fAdminService\x12D\n" +
 	"\vCreateTopic\x12\x19.mq.v1.CreateTopicRequest\x1a\x1a.mq.v1.CreateTopicResponse\x12J\n" +
 	"\rDescribeTopic\x12\x1b.mq.v1.DescribeTopicRequest\x1a\x1c.mq.v1.DescribeTopicResponse\x12A\n" +
@@ -1910,7 +2148,8 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\fRestoreTopic\x12\x1a.mq.v1.RestoreTopicRequest\x1a\x1b.mq.v1.RestoreTopicResponse\x12J\n" +
 	"\rDeleteRecords\x12\x1b.mq.v1.DeleteRecordsRequest\x1a\x1c.mq.v1.DeleteRecordsResponse\x12P\n" +
 	"\x0fDescribeConfigs\x12\x1d.mq.v1.DescribeConfigsRequest\x1a\x1e.mq.v1.DescribeConfigsResponse\x12G\n" +
-	"\fAlterConfigs\x12\x1a.mq.v1.AlterConfigsRequest\x1a\x1b.mq.v1.AlterConfigsResponse\x12A\n" +
+	"\fAlterConfigs\x12\x1a.mq.v1.AlterConfigsRequest\x1a\x1b.mq.v1.AlterConfigsResponse\x12J\n" +
+	"\rParseQuantity\x12\x1b.mq.v1.ParseQuantityRequest\x1a\x1c.mq.v1.ParseQuantityResponse\x12A\n" +
 	"\n" +
 	"ApplyState\x12\x18.mq.v1.ApplyStateRequest\x1a\x19.mq.v1.ApplyStateResponse\x12D\n" +
 	"\vExportState\x12\x19.mq.v1.ExportStateRequest\x1a\x1a.mq.v1.ExportStateResponseB\x0eP\x01Z\n" +
@@ -1929,7 +2168,7 @@ func file_mq_v1_admin_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_admin_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_mq_v1_admin_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_mq_v1_admin_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_mq_v1_admin_service_proto_goTypes = []any{
 	(ConfigScope)(0),                // 0: mq.v1.ConfigScope
 	(ConfigSource)(0),               // 1: mq.v1.ConfigSource
@@ -1956,68 +2195,74 @@ var file_mq_v1_admin_service_proto_goTypes = []any{
 	(*DescribeConfigsResponse)(nil), // 22: mq.v1.DescribeConfigsResponse
 	(*AlterConfigsRequest)(nil),     // 23: mq.v1.AlterConfigsRequest
 	(*AlterConfigsResponse)(nil),    // 24: mq.v1.AlterConfigsResponse
-	(*ApplyStateRequest)(nil),       // 25: mq.v1.ApplyStateRequest
-	(*ApplyStateResponse)(nil),      // 26: mq.v1.ApplyStateResponse
-	(*ExportStateRequest)(nil),      // 27: mq.v1.ExportStateRequest
-	(*ExportStateResponse)(nil),     // 28: mq.v1.ExportStateResponse
-	nil,                             // 29: mq.v1.Topic.ConfigsEntry
-	nil,                             // 30: mq.v1.CreateTopicRequest.ConfigsEntry
-	nil,                             // 31: mq.v1.AlterConfigsRequest.SetEntry
-	nil,                             // 32: mq.v1.ApplyStateRequest.PasswordsEntry
-	(*timestamppb.Timestamp)(nil),   // 33: google.protobuf.Timestamp
-	(*PartitionOffsetSpec)(nil),     // 34: mq.v1.PartitionOffsetSpec
-	(*TopicPartition)(nil),          // 35: mq.v1.TopicPartition
-	(*ItemError)(nil),               // 36: mq.v1.ItemError
+	(*RetentionEffect)(nil),         // 25: mq.v1.RetentionEffect
+	(*ApplyStateRequest)(nil),       // 26: mq.v1.ApplyStateRequest
+	(*ApplyStateResponse)(nil),      // 27: mq.v1.ApplyStateResponse
+	(*ParseQuantityRequest)(nil),    // 28: mq.v1.ParseQuantityRequest
+	(*ParseQuantityResponse)(nil),   // 29: mq.v1.ParseQuantityResponse
+	(*ExportStateRequest)(nil),      // 30: mq.v1.ExportStateRequest
+	(*ExportStateResponse)(nil),     // 31: mq.v1.ExportStateResponse
+	nil,                             // 32: mq.v1.Topic.ConfigsEntry
+	nil,                             // 33: mq.v1.CreateTopicRequest.ConfigsEntry
+	nil,                             // 34: mq.v1.AlterConfigsRequest.SetEntry
+	nil,                             // 35: mq.v1.ApplyStateRequest.PasswordsEntry
+	(*timestamppb.Timestamp)(nil),   // 36: google.protobuf.Timestamp
+	(*PartitionOffsetSpec)(nil),     // 37: mq.v1.PartitionOffsetSpec
+	(*TopicPartition)(nil),          // 38: mq.v1.TopicPartition
+	(*ItemError)(nil),               // 39: mq.v1.ItemError
 }
 var file_mq_v1_admin_service_proto_depIdxs = []int32{
-	29, // 0: mq.v1.Topic.configs:type_name -> mq.v1.Topic.ConfigsEntry
+	32, // 0: mq.v1.Topic.configs:type_name -> mq.v1.Topic.ConfigsEntry
 	3,  // 1: mq.v1.Topic.partitions:type_name -> mq.v1.Partition
-	33, // 2: mq.v1.Topic.deleted_at:type_name -> google.protobuf.Timestamp
+	36, // 2: mq.v1.Topic.deleted_at:type_name -> google.protobuf.Timestamp
 	4,  // 3: mq.v1.Partition.replicas:type_name -> mq.v1.Replica
-	30, // 4: mq.v1.CreateTopicRequest.configs:type_name -> mq.v1.CreateTopicRequest.ConfigsEntry
+	33, // 4: mq.v1.CreateTopicRequest.configs:type_name -> mq.v1.CreateTopicRequest.ConfigsEntry
 	2,  // 5: mq.v1.CreateTopicResponse.topic:type_name -> mq.v1.Topic
 	2,  // 6: mq.v1.DescribeTopicResponse.topic:type_name -> mq.v1.Topic
 	2,  // 7: mq.v1.ListTopicsResponse.topics:type_name -> mq.v1.Topic
 	2,  // 8: mq.v1.AddPartitionsResponse.topic:type_name -> mq.v1.Topic
 	2,  // 9: mq.v1.RestoreTopicResponse.topic:type_name -> mq.v1.Topic
-	34, // 10: mq.v1.DeleteRecordsRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
+	37, // 10: mq.v1.DeleteRecordsRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
 	19, // 11: mq.v1.DeleteRecordsResponse.partitions:type_name -> mq.v1.DeletedRecords
-	35, // 12: mq.v1.DeletedRecords.topic_partition:type_name -> mq.v1.TopicPartition
-	36, // 13: mq.v1.DeletedRecords.error:type_name -> mq.v1.ItemError
+	38, // 12: mq.v1.DeletedRecords.topic_partition:type_name -> mq.v1.TopicPartition
+	39, // 13: mq.v1.DeletedRecords.error:type_name -> mq.v1.ItemError
 	1,  // 14: mq.v1.Config.source:type_name -> mq.v1.ConfigSource
 	0,  // 15: mq.v1.DescribeConfigsRequest.scope:type_name -> mq.v1.ConfigScope
 	20, // 16: mq.v1.DescribeConfigsResponse.configs:type_name -> mq.v1.Config
 	0,  // 17: mq.v1.AlterConfigsRequest.scope:type_name -> mq.v1.ConfigScope
-	31, // 18: mq.v1.AlterConfigsRequest.set:type_name -> mq.v1.AlterConfigsRequest.SetEntry
+	34, // 18: mq.v1.AlterConfigsRequest.set:type_name -> mq.v1.AlterConfigsRequest.SetEntry
 	20, // 19: mq.v1.AlterConfigsResponse.configs:type_name -> mq.v1.Config
-	32, // 20: mq.v1.ApplyStateRequest.passwords:type_name -> mq.v1.ApplyStateRequest.PasswordsEntry
-	5,  // 21: mq.v1.AdminService.CreateTopic:input_type -> mq.v1.CreateTopicRequest
-	7,  // 22: mq.v1.AdminService.DescribeTopic:input_type -> mq.v1.DescribeTopicRequest
-	9,  // 23: mq.v1.AdminService.ListTopics:input_type -> mq.v1.ListTopicsRequest
-	11, // 24: mq.v1.AdminService.AddPartitions:input_type -> mq.v1.AddPartitionsRequest
-	13, // 25: mq.v1.AdminService.DeleteTopic:input_type -> mq.v1.DeleteTopicRequest
-	15, // 26: mq.v1.AdminService.RestoreTopic:input_type -> mq.v1.RestoreTopicRequest
-	17, // 27: mq.v1.AdminService.DeleteRecords:input_type -> mq.v1.DeleteRecordsRequest
-	21, // 28: mq.v1.AdminService.DescribeConfigs:input_type -> mq.v1.DescribeConfigsRequest
-	23, // 29: mq.v1.AdminService.AlterConfigs:input_type -> mq.v1.AlterConfigsRequest
-	25, // 30: mq.v1.AdminService.ApplyState:input_type -> mq.v1.ApplyStateRequest
-	27, // 31: mq.v1.AdminService.ExportState:input_type -> mq.v1.ExportStateRequest
-	6,  // 32: mq.v1.AdminService.CreateTopic:output_type -> mq.v1.CreateTopicResponse
-	8,  // 33: mq.v1.AdminService.DescribeTopic:output_type -> mq.v1.DescribeTopicResponse
-	10, // 34: mq.v1.AdminService.ListTopics:output_type -> mq.v1.ListTopicsResponse
-	12, // 35: mq.v1.AdminService.AddPartitions:output_type -> mq.v1.AddPartitionsResponse
-	14, // 36: mq.v1.AdminService.DeleteTopic:output_type -> mq.v1.DeleteTopicResponse
-	16, // 37: mq.v1.AdminService.RestoreTopic:output_type -> mq.v1.RestoreTopicResponse
-	18, // 38: mq.v1.AdminService.DeleteRecords:output_type -> mq.v1.DeleteRecordsResponse
-	22, // 39: mq.v1.AdminService.DescribeConfigs:output_type -> mq.v1.DescribeConfigsResponse
-	24, // 40: mq.v1.AdminService.AlterConfigs:output_type -> mq.v1.AlterConfigsResponse
-	26, // 41: mq.v1.AdminService.ApplyState:output_type -> mq.v1.ApplyStateResponse
-	28, // 42: mq.v1.AdminService.ExportState:output_type -> mq.v1.ExportStateResponse
-	32, // [32:43] is the sub-list for method output_type
-	21, // [21:32] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	25, // 20: mq.v1.AlterConfigsResponse.retention_effects:type_name -> mq.v1.RetentionEffect
+	35, // 21: mq.v1.ApplyStateRequest.passwords:type_name -> mq.v1.ApplyStateRequest.PasswordsEntry
+	5,  // 22: mq.v1.AdminService.CreateTopic:input_type -> mq.v1.CreateTopicRequest
+	7,  // 23: mq.v1.AdminService.DescribeTopic:input_type -> mq.v1.DescribeTopicRequest
+	9,  // 24: mq.v1.AdminService.ListTopics:input_type -> mq.v1.ListTopicsRequest
+	11, // 25: mq.v1.AdminService.AddPartitions:input_type -> mq.v1.AddPartitionsRequest
+	13, // 26: mq.v1.AdminService.DeleteTopic:input_type -> mq.v1.DeleteTopicRequest
+	15, // 27: mq.v1.AdminService.RestoreTopic:input_type -> mq.v1.RestoreTopicRequest
+	17, // 28: mq.v1.AdminService.DeleteRecords:input_type -> mq.v1.DeleteRecordsRequest
+	21, // 29: mq.v1.AdminService.DescribeConfigs:input_type -> mq.v1.DescribeConfigsRequest
+	23, // 30: mq.v1.AdminService.AlterConfigs:input_type -> mq.v1.AlterConfigsRequest
+	28, // 31: mq.v1.AdminService.ParseQuantity:input_type -> mq.v1.ParseQuantityRequest
+	26, // 32: mq.v1.AdminService.ApplyState:input_type -> mq.v1.ApplyStateRequest
+	30, // 33: mq.v1.AdminService.ExportState:input_type -> mq.v1.ExportStateRequest
+	6,  // 34: mq.v1.AdminService.CreateTopic:output_type -> mq.v1.CreateTopicResponse
+	8,  // 35: mq.v1.AdminService.DescribeTopic:output_type -> mq.v1.DescribeTopicResponse
+	10, // 36: mq.v1.AdminService.ListTopics:output_type -> mq.v1.ListTopicsResponse
+	12, // 37: mq.v1.AdminService.AddPartitions:output_type -> mq.v1.AddPartitionsResponse
+	14, // 38: mq.v1.AdminService.DeleteTopic:output_type -> mq.v1.DeleteTopicResponse
+	16, // 39: mq.v1.AdminService.RestoreTopic:output_type -> mq.v1.RestoreTopicResponse
+	18, // 40: mq.v1.AdminService.DeleteRecords:output_type -> mq.v1.DeleteRecordsResponse
+	22, // 41: mq.v1.AdminService.DescribeConfigs:output_type -> mq.v1.DescribeConfigsResponse
+	24, // 42: mq.v1.AdminService.AlterConfigs:output_type -> mq.v1.AlterConfigsResponse
+	29, // 43: mq.v1.AdminService.ParseQuantity:output_type -> mq.v1.ParseQuantityResponse
+	27, // 44: mq.v1.AdminService.ApplyState:output_type -> mq.v1.ApplyStateResponse
+	31, // 45: mq.v1.AdminService.ExportState:output_type -> mq.v1.ExportStateResponse
+	34, // [34:46] is the sub-list for method output_type
+	22, // [22:34] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_admin_service_proto_init() }
@@ -2027,13 +2272,18 @@ func file_mq_v1_admin_service_proto_init() {
 	}
 	file_mq_v1_error_proto_init()
 	file_mq_v1_record_proto_init()
+	file_mq_v1_admin_service_proto_msgTypes[0].OneofWrappers = []any{}
+	file_mq_v1_admin_service_proto_msgTypes[26].OneofWrappers = []any{
+		(*ParseQuantityRequest_Duration)(nil),
+		(*ParseQuantityRequest_Size)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_admin_service_proto_rawDesc), len(file_mq_v1_admin_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const (
 	AdminService_DeleteRecords_FullMethodName   = "/mq.v1.AdminService/DeleteRecords"
 	AdminService_DescribeConfigs_FullMethodName = "/mq.v1.AdminService/DescribeConfigs"
 	AdminService_AlterConfigs_FullMethodName    = "/mq.v1.AdminService/AlterConfigs"
+	AdminService_ParseQuantity_FullMethodName   = "/mq.v1.AdminService/ParseQuantity"
 	AdminService_ApplyState_FullMethodName      = "/mq.v1.AdminService/ApplyState"
 	AdminService_ExportState_FullMethodName     = "/mq.v1.AdminService/ExportState"
 )
@@ -39,6 +40,7 @@ const (
 // Manages topics and configs.
 //
 // If a request has a `topic_id`, it fails when the topic with the given name has another id.
+// In a request, the value of a topic's or queue's config whose key ends in `.ms` or `.bytes` may have a unit, as in mqctl.
 // Lists are returned in pages, in every service: page_size is at most 1,000, and 0 means 100. An empty next_page_token
 // means that there are no more pages.
 type AdminServiceClient interface {
@@ -75,6 +77,10 @@ type AdminServiceClient interface {
 	// For: operators.
 	// Needs: alter-configs topic.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
+	// Converts a duration or a size in mqctl's notation to the number that other calls take.
+	// For: operators.
+	// Needs: a login.
+	ParseQuantity(ctx context.Context, in *ParseQuantityRequest, opts ...grpc.CallOption) (*ParseQuantityResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
 	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
 	// rules of each principal that the file names are complete too. No topic, queue, schedule or role is ever deleted.
@@ -185,6 +191,16 @@ func (c *adminServiceClient) AlterConfigs(ctx context.Context, in *AlterConfigsR
 	return out, nil
 }
 
+func (c *adminServiceClient) ParseQuantity(ctx context.Context, in *ParseQuantityRequest, opts ...grpc.CallOption) (*ParseQuantityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ParseQuantityResponse)
+	err := c.cc.Invoke(ctx, AdminService_ParseQuantity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyStateResponse)
@@ -212,6 +228,7 @@ func (c *adminServiceClient) ExportState(ctx context.Context, in *ExportStateReq
 // Manages topics and configs.
 //
 // If a request has a `topic_id`, it fails when the topic with the given name has another id.
+// In a request, the value of a topic's or queue's config whose key ends in `.ms` or `.bytes` may have a unit, as in mqctl.
 // Lists are returned in pages, in every service: page_size is at most 1,000, and 0 means 100. An empty next_page_token
 // means that there are no more pages.
 type AdminServiceServer interface {
@@ -248,6 +265,10 @@ type AdminServiceServer interface {
 	// For: operators.
 	// Needs: alter-configs topic.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
+	// Converts a duration or a size in mqctl's notation to the number that other calls take.
+	// For: operators.
+	// Needs: a login.
+	ParseQuantity(context.Context, *ParseQuantityRequest) (*ParseQuantityResponse, error)
 	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
 	// remaining_step_count is 0. Each entry is complete, except that one without `configs` keeps those that it has. The
 	// rules of each principal that the file names are complete too. No topic, queue, schedule or role is ever deleted.
@@ -294,6 +315,9 @@ func (UnimplementedAdminServiceServer) DescribeConfigs(context.Context, *Describ
 }
 func (UnimplementedAdminServiceServer) AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AlterConfigs not implemented")
+}
+func (UnimplementedAdminServiceServer) ParseQuantity(context.Context, *ParseQuantityRequest) (*ParseQuantityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ParseQuantity not implemented")
 }
 func (UnimplementedAdminServiceServer) ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplyState not implemented")
@@ -484,6 +508,24 @@ func _AdminService_AlterConfigs_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ParseQuantity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ParseQuantityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ParseQuantity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ParseQuantity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ParseQuantity(ctx, req.(*ParseQuantityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ApplyState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ApplyStateRequest)
 	if err := dec(in); err != nil {
@@ -562,6 +604,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AlterConfigs",
 			Handler:    _AdminService_AlterConfigs_Handler,
+		},
+		{
+			MethodName: "ParseQuantity",
+			Handler:    _AdminService_ParseQuantity_Handler,
 		},
 		{
 			MethodName: "ApplyState",

@@ -623,6 +623,7 @@ type TraceRouteRequest struct {
 	Headers       []*RouteHeader         `protobuf:"bytes,5,rep,name=headers,proto3" json:"headers,omitempty"`
 	PageSize      int32                  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // each page is traced anew, so pages fit together only while the bindings stay the same
+	Properties    string                 `protobuf:"bytes,8,opt,name=properties,proto3" json:"properties,omitempty"`                // as in PublishRequest; `cc` and `headers` are added to their headers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -702,6 +703,13 @@ func (x *TraceRouteRequest) GetPageSize() int32 {
 func (x *TraceRouteRequest) GetPageToken() string {
 	if x != nil {
 		return x.PageToken
+	}
+	return ""
+}
+
+func (x *TraceRouteRequest) GetProperties() string {
+	if x != nil {
+		return x.Properties
 	}
 	return ""
 }
@@ -936,6 +944,7 @@ type SetVirtualHostRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	VirtualHost   *VirtualHost           `protobuf:"bytes,1,opt,name=virtual_host,json=virtualHost,proto3" json:"virtual_host,omitempty"` // its name must not be empty
 	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	CreateOnly    bool                   `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"` // as in SetPolicyRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -980,6 +989,13 @@ func (x *SetVirtualHostRequest) GetVirtualHost() *VirtualHost {
 func (x *SetVirtualHostRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *SetVirtualHostRequest) GetCreateOnly() bool {
+	if x != nil {
+		return x.CreateOnly
 	}
 	return false
 }
@@ -1327,8 +1343,10 @@ type SetPolicyRequest struct {
 	Policy         *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	ValidateOnly   bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`       // reports `deletions` instead of failing because of them
 	AllowDeletions bool                   `protobuf:"varint,3,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"` // as in AlterConfigsRequest
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Fail with INVALID_REQUEST if the name is in use when the call begins. Of two simultaneous calls, both may succeed.
+	CreateOnly    bool `protobuf:"varint,4,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetPolicyRequest) Reset() {
@@ -1382,10 +1400,18 @@ func (x *SetPolicyRequest) GetAllowDeletions() bool {
 	return false
 }
 
+func (x *SetPolicyRequest) GetCreateOnly() bool {
+	if x != nil {
+		return x.CreateOnly
+	}
+	return false
+}
+
 type SetPolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	QueueCount    int32                  `protobuf:"varint,1,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"` // of the queues that follow it, or would
 	Deletions     []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`                      // as in AlterConfigsResponse
+	Created       bool                   `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"`                         // false: it replaces a policy, or the broker runs 0.15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1432,6 +1458,13 @@ func (x *SetPolicyResponse) GetDeletions() []string {
 		return x.Deletions
 	}
 	return nil
+}
+
+func (x *SetPolicyResponse) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
 }
 
 type DeletePolicyRequest struct {
@@ -2620,7 +2653,7 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"\ainteger\x18\x03 \x01(\x03H\x00R\ainteger\x12\x14\n" +
 	"\x04real\x18\x04 \x01(\x01H\x00R\x04real\x12\x14\n" +
 	"\x04flag\x18\x05 \x01(\bH\x00R\x04flagB\a\n" +
-	"\x05value\"\xed\x01\n" +
+	"\x05value\"\x8d\x02\n" +
 	"\x11TraceRouteRequest\x12!\n" +
 	"\fvirtual_host\x18\x01 \x01(\tR\vvirtualHost\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\tR\bexchange\x12\x1f\n" +
@@ -2630,7 +2663,10 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"\aheaders\x18\x05 \x03(\v2\x12.mq.v1.RouteHeaderR\aheaders\x12\x1b\n" +
 	"\tpage_size\x18\x06 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\a \x01(\tR\tpageToken\"h\n" +
+	"page_token\x18\a \x01(\tR\tpageToken\x12\x1e\n" +
+	"\n" +
+	"properties\x18\b \x01(\tR\n" +
+	"properties\"h\n" +
 	"\x12TraceRouteResponse\x12*\n" +
 	"\bbindings\x18\x01 \x03(\v2\x0e.mq.v1.BindingR\bbindings\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x85\x01\n" +
@@ -2645,10 +2681,12 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\"{\n" +
 	"\x18ListVirtualHostsResponse\x127\n" +
 	"\rvirtual_hosts\x18\x01 \x03(\v2\x12.mq.v1.VirtualHostR\fvirtualHosts\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"s\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x94\x01\n" +
 	"\x15SetVirtualHostRequest\x125\n" +
 	"\fvirtual_host\x18\x01 \x01(\v2\x12.mq.v1.VirtualHostR\vvirtualHost\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"2\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x1f\n" +
+	"\vcreate_only\x18\x03 \x01(\bR\n" +
+	"createOnly\"2\n" +
 	"\x16SetVirtualHostResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x01(\bR\acreated\"b\n" +
 	"\x18DeleteVirtualHostRequest\x12!\n" +
@@ -2673,15 +2711,18 @@ const file_mq_v1_exchange_service_proto_rawDesc = "" +
 	"\fvirtual_host\x18\x03 \x01(\tR\vvirtualHost\"i\n" +
 	"\x14ListPoliciesResponse\x12)\n" +
 	"\bpolicies\x18\x01 \x03(\v2\r.mq.v1.PolicyR\bpolicies\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x87\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa8\x01\n" +
 	"\x10SetPolicyRequest\x12%\n" +
 	"\x06policy\x18\x01 \x01(\v2\r.mq.v1.PolicyR\x06policy\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12'\n" +
-	"\x0fallow_deletions\x18\x03 \x01(\bR\x0eallowDeletions\"R\n" +
+	"\x0fallow_deletions\x18\x03 \x01(\bR\x0eallowDeletions\x12\x1f\n" +
+	"\vcreate_only\x18\x04 \x01(\bR\n" +
+	"createOnly\"l\n" +
 	"\x11SetPolicyResponse\x12\x1f\n" +
 	"\vqueue_count\x18\x01 \x01(\x05R\n" +
 	"queueCount\x12\x1c\n" +
-	"\tdeletions\x18\x02 \x03(\tR\tdeletions\"\x9a\x01\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\x12\x18\n" +
+	"\acreated\x18\x03 \x01(\bR\acreated\"\x9a\x01\n" +
 	"\x13DeletePolicyRequest\x12!\n" +
 	"\fvirtual_host\x18\x01 \x01(\tR\vvirtualHost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +

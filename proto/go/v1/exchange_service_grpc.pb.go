@@ -49,8 +49,8 @@ const (
 // bindings that lead to them. While rules are enforced, only administrators see exclusive queues. A page may be shorter
 // than page_size although more follow.
 //
-// A change may be repeated, except for Publish. An empty virtual_host is "/". Arguments, properties
-// and a policy's definition are JSON objects as in RabbitMQ's management API; empty: none. What AMQP refuses with
+// A change may be repeated, except for Publish and those with create_only. An empty virtual_host is "/". Arguments,
+// properties and a policy's definition are JSON objects as in RabbitMQ's management API; empty: none. What AMQP refuses with
 // NOT_FOUND or PRECONDITION_FAILED is an INVALID_REQUEST with RabbitMQ's words.
 type ExchangeServiceClient interface {
 	// Returns exchanges by virtual host and name, including those that every virtual host has from the start.
@@ -313,8 +313,8 @@ func (c *exchangeServiceClient) ExportDefinitions(ctx context.Context, in *Expor
 // bindings that lead to them. While rules are enforced, only administrators see exclusive queues. A page may be shorter
 // than page_size although more follow.
 //
-// A change may be repeated, except for Publish. An empty virtual_host is "/". Arguments, properties
-// and a policy's definition are JSON objects as in RabbitMQ's management API; empty: none. What AMQP refuses with
+// A change may be repeated, except for Publish and those with create_only. An empty virtual_host is "/". Arguments,
+// properties and a policy's definition are JSON objects as in RabbitMQ's management API; empty: none. What AMQP refuses with
 // NOT_FOUND or PRECONDITION_FAILED is an INVALID_REQUEST with RabbitMQ's words.
 type ExchangeServiceServer interface {
 	// Returns exchanges by virtual host and name, including those that every virtual host has from the start.

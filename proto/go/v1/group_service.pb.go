@@ -1970,8 +1970,11 @@ type DescribeGroupResponse struct {
 	Members       []*GroupMember         `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	Partitions    []*GroupLag            `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`                             // all those of the topics that the group reads or has offsets in, sorted
 	CoordinatorId int32                  `protobuf:"varint,4,opt,name=coordinator_id,json=coordinatorId,proto3" json:"coordinator_id,omitempty"` // the broker that leads the group's coordinator; 0: unknown
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// An opaque text that changes with each commit, seek and undo that moves an offset. Pass it to UndoSeek or DeleteGroup, so
+	// that they apply only to the offsets that you have seen. Empty below cluster level 16.
+	OffsetsVersion string `protobuf:"bytes,5,opt,name=offsets_version,json=offsetsVersion,proto3" json:"offsets_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -2030,6 +2033,13 @@ func (x *DescribeGroupResponse) GetCoordinatorId() int32 {
 		return x.CoordinatorId
 	}
 	return 0
+}
+
+func (x *DescribeGroupResponse) GetOffsetsVersion() string {
+	if x != nil {
+		return x.OffsetsVersion
+	}
+	return ""
 }
 
 type GroupMember struct {
@@ -2161,8 +2171,8 @@ type GroupLag struct {
 	TopicPartition  *TopicPartition        `protobuf:"bytes,1,opt,name=topic_partition,json=topicPartition,proto3" json:"topic_partition,omitempty"`
 	CommittedOffset int64                  `protobuf:"varint,2,opt,name=committed_offset,json=committedOffset,proto3" json:"committed_offset,omitempty"` // -1: none
 	MemberId        string                 `protobuf:"bytes,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`                       // the member that reads the partition; empty: none
-	// The offsets from committed_offset to high_watermark; from log_start_offset if none is committed. Compaction may
-	// have left fewer records. -1: unknown, because no leader answers or committed_offset is beyond the log.
+	// The offsets from committed_offset to high_watermark; from log_start_offset if that is later, or if none is committed.
+	// Compaction may have left fewer records. -1: unknown, because no leader answers or committed_offset is beyond the log.
 	LagRecords     int64                  `protobuf:"varint,4,opt,name=lag_records,json=lagRecords,proto3" json:"lag_records,omitempty"`
 	LagMs          int64                  `protobuf:"varint,5,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"` // the age of the oldest stored record that the group has not committed; -1: unknown
 	CommittedAt    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=committed_at,json=committedAt,proto3" json:"committed_at,omitempty"`
@@ -2327,10 +2337,11 @@ func (x *SeekGroupRequest) GetValidateOnly() bool {
 }
 
 type SeekGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*OffsetChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Changes        []*OffsetChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	OffsetsVersion string                 `protobuf:"bytes,2,opt,name=offsets_version,json=offsetsVersion,proto3" json:"offsets_version,omitempty"` // after this call; see DescribeGroupResponse
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SeekGroupResponse) Reset() {
@@ -2370,12 +2381,22 @@ func (x *SeekGroupResponse) GetChanges() []*OffsetChange {
 	return nil
 }
 
+func (x *SeekGroupResponse) GetOffsetsVersion() string {
+	if x != nil {
+		return x.OffsetsVersion
+	}
+	return ""
+}
+
 type UndoSeekRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Group        string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	ValidateOnly bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// From DescribeGroup or SeekGroup. If the offsets have changed since, the call fails with INVALID_REQUEST for this field.
+	// Empty: not checked.
+	OffsetsVersion string `protobuf:"bytes,3,opt,name=offsets_version,json=offsetsVersion,proto3" json:"offsets_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UndoSeekRequest) Reset() {
@@ -2420,6 +2441,13 @@ func (x *UndoSeekRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *UndoSeekRequest) GetOffsetsVersion() string {
+	if x != nil {
+		return x.OffsetsVersion
+	}
+	return ""
 }
 
 type UndoSeekResponse struct {
@@ -2475,8 +2503,11 @@ type OffsetChange struct {
 	MemberId       string                 `protobuf:"bytes,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`        // the member that committed last; empty: a seek, or a commit without a member
 	CommittedAt    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=committed_at,json=committedAt,proto3" json:"committed_at,omitempty"`
 	Seek           bool                   `protobuf:"varint,6,opt,name=seek,proto3" json:"seek,omitempty"` // whether this is a seek or an undo
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// How many stored offsets the group skips; negative: how many it reads again. A partition without a committed offset counts
+	// as being at its log start, as it does for the lag. Absent in the history, and if no leader answers.
+	SkippedCount  *int64 `protobuf:"varint,7,opt,name=skipped_count,json=skippedCount,proto3,oneof" json:"skipped_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OffsetChange) Reset() {
@@ -2549,6 +2580,13 @@ func (x *OffsetChange) GetSeek() bool {
 		return x.Seek
 	}
 	return false
+}
+
+func (x *OffsetChange) GetSkippedCount() int64 {
+	if x != nil && x.SkippedCount != nil {
+		return *x.SkippedCount
+	}
+	return 0
 }
 
 type ListGroupHistoryRequest struct {
@@ -2776,11 +2814,12 @@ func (x *RemoveMemberResponse) GetMember() *GroupMember {
 }
 
 type DeleteGroupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	ValidateOnly   bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	OffsetsVersion string                 `protobuf:"bytes,3,opt,name=offsets_version,json=offsetsVersion,proto3" json:"offsets_version,omitempty"` // as in UndoSeekRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeleteGroupRequest) Reset() {
@@ -2825,6 +2864,13 @@ func (x *DeleteGroupRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *DeleteGroupRequest) GetOffsetsVersion() string {
+	if x != nil {
+		return x.OffsetsVersion
+	}
+	return ""
 }
 
 type DeleteGroupResponse struct {
@@ -3015,14 +3061,15 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\n" +
 	"changed_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\",\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xcc\x01\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xf5\x01\n" +
 	"\x15DescribeGroupResponse\x12-\n" +
 	"\asummary\x18\x01 \x01(\v2\x13.mq.v1.GroupSummaryR\asummary\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.mq.v1.GroupMemberR\amembers\x12/\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x0f.mq.v1.GroupLagR\n" +
 	"partitions\x12%\n" +
-	"\x0ecoordinator_id\x18\x04 \x01(\x05R\rcoordinatorId\"\xaa\x03\n" +
+	"\x0ecoordinator_id\x18\x04 \x01(\x05R\rcoordinatorId\x12'\n" +
+	"\x0foffsets_version\x18\x05 \x01(\tR\x0eoffsetsVersion\"\xaa\x03\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -3056,14 +3103,16 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x1a.mq.v1.PartitionOffsetSpecR\n" +
 	"partitions\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"B\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"k\n" +
 	"\x11SeekGroupResponse\x12-\n" +
-	"\achanges\x18\x01 \x03(\v2\x13.mq.v1.OffsetChangeR\achanges\"L\n" +
+	"\achanges\x18\x01 \x03(\v2\x13.mq.v1.OffsetChangeR\achanges\x12'\n" +
+	"\x0foffsets_version\x18\x02 \x01(\tR\x0eoffsetsVersion\"u\n" +
 	"\x0fUndoSeekRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"A\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12'\n" +
+	"\x0foffsets_version\x18\x03 \x01(\tR\x0eoffsetsVersion\"A\n" +
 	"\x10UndoSeekResponse\x12-\n" +
-	"\achanges\x18\x01 \x03(\v2\x13.mq.v1.OffsetChangeR\achanges\"\xfc\x01\n" +
+	"\achanges\x18\x01 \x03(\v2\x13.mq.v1.OffsetChangeR\achanges\"\xb8\x02\n" +
 	"\fOffsetChange\x12>\n" +
 	"\x0ftopic_partition\x18\x01 \x01(\v2\x15.mq.v1.TopicPartitionR\x0etopicPartition\x12\x1f\n" +
 	"\vfrom_offset\x18\x02 \x01(\x03R\n" +
@@ -3071,7 +3120,9 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\tto_offset\x18\x03 \x01(\x03R\btoOffset\x12\x1b\n" +
 	"\tmember_id\x18\x04 \x01(\tR\bmemberId\x12=\n" +
 	"\fcommitted_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vcommittedAt\x12\x12\n" +
-	"\x04seek\x18\x06 \x01(\bR\x04seek\"\xab\x01\n" +
+	"\x04seek\x18\x06 \x01(\bR\x04seek\x12(\n" +
+	"\rskipped_count\x18\a \x01(\x03H\x00R\fskippedCount\x88\x01\x01B\x10\n" +
+	"\x0e_skipped_count\"\xab\x01\n" +
 	"\x17ListGroupHistoryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12>\n" +
 	"\x0ftopic_partition\x18\x02 \x01(\v2\x15.mq.v1.TopicPartitionR\x0etopicPartition\x12\x1b\n" +
@@ -3086,10 +3137,11 @@ const file_mq_v1_group_service_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"B\n" +
 	"\x14RemoveMemberResponse\x12*\n" +
-	"\x06member\x18\x01 \x01(\v2\x12.mq.v1.GroupMemberR\x06member\"O\n" +
+	"\x06member\x18\x01 \x01(\v2\x12.mq.v1.GroupMemberR\x06member\"x\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"G\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12'\n" +
+	"\x0foffsets_version\x18\x03 \x01(\tR\x0eoffsetsVersion\"G\n" +
 	"\x13DeleteGroupResponse\x120\n" +
 	"\aoffsets\x18\x01 \x03(\v2\x16.mq.v1.CommittedOffsetR\aoffsets*u\n" +
 	"\n" +
@@ -3306,6 +3358,7 @@ func file_mq_v1_group_service_proto_init() {
 		(*ConsumeResponse_Committed)(nil),
 		(*ConsumeResponse_OffsetReset)(nil),
 	}
+	file_mq_v1_group_service_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

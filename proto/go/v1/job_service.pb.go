@@ -167,7 +167,7 @@ type NewJob struct {
 	// Takes the place of an unfinished job with this ID. If that is running, this job starts when that one has ended.
 	Replace bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
 	// Up to 255 bytes that are unique to this call. A repeat with the same key stores nothing while the job is remembered,
-	// even if it has ended. Empty: such a repeat would run the job again.
+	// even if it has ended; a replaced job is forgotten. Empty: such a repeat would run the job again.
 	IdempotencyKey string `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -352,7 +352,7 @@ type JobRef struct {
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Partition     int32                  `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // ignored with an ID
 	Offset        *int64                 `protobuf:"varint,4,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
-	Group         string                 `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"` // the queue whose view is wanted; may be empty unless the topic has several
+	Group         string                 `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"` // the queue whose status is wanted, if the topic has several; changes apply to all queues
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -401,7 +401,7 @@ type Ack struct {
 	DelayMs    *int32 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
 	Reason     string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                            // with REJECT or RELEASE; a resulting dead letter keeps its first 200 characters
 	PostponeMs int64  `protobuf:"varint,5,opt,name=postpone_ms,json=postponeMs,proto3" json:"postpone_ms,omitempty"` // with POSTPONE, the time until the next delivery, of any length; other actions refuse it
-	// With ACCEPT and one token: the job's result, which is kept if the record has the header mq-job-id. Beyond 65,536 bytes
+	// With ACCEPT and one token: the job's result, which is kept if the job was enqueued with an ID. Beyond 65,536 bytes
 	// the job succeeds with an error instead of a result, so 65,537 bytes of a larger one are enough.
 	Result        []byte `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1695,6 +1695,59 @@ func (x *AckResult) GetFailures() []*AckFailure {
 	return nil
 }
 
+// Selects dead letters. A record's key, value and headers are not compared.
+type DeathFilter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         DeathCause             `protobuf:"varint,1,opt,name=cause,proto3,enum=mq.v1.DeathCause" json:"cause,omitempty"` // unspecified: any
+	Reason        *string                `protobuf:"bytes,2,opt,name=reason,proto3,oneof" json:"reason,omitempty"`                // the whole `death_reason`; absent: any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeathFilter) Reset() {
+	*x = DeathFilter{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeathFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeathFilter) ProtoMessage() {}
+
+func (x *DeathFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeathFilter.ProtoReflect.Descriptor instead.
+func (*DeathFilter) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DeathFilter) GetCause() DeathCause {
+	if x != nil {
+		return x.Cause
+	}
+	return DeathCause_DEATH_CAUSE_UNSPECIFIED
+}
+
+func (x *DeathFilter) GetReason() string {
+	if x != nil && x.Reason != nil {
+		return *x.Reason
+	}
+	return ""
+}
+
 type PeekRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1703,13 +1756,14 @@ type PeekRequest struct {
 	FromOffset    int64                  `protobuf:"varint,4,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
 	MaxRecords    int32                  `protobuf:"varint,5,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"` // at most 1,000; 0: 100
 	State         RecordState            `protobuf:"varint,6,opt,name=state,proto3,enum=mq.v1.RecordState" json:"state,omitempty"`      // unspecified: any
+	Filter        *DeathFilter           `protobuf:"bytes,7,opt,name=filter,proto3" json:"filter,omitempty"`                            // only these dead letters; `state` must be DEAD or unspecified
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1775,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[22]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1788,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{22}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeekRequest) GetTopic() string {
@@ -1779,6 +1833,13 @@ func (x *PeekRequest) GetState() RecordState {
 	return RecordState_RECORD_STATE_UNSPECIFIED
 }
 
+func (x *PeekRequest) GetFilter() *DeathFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
 type PeekResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*QueuedRecord        `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`                          // by offset; there may be fewer than asked for, even none, before the end
@@ -1789,7 +1850,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1862,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[23]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1875,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{23}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeekResponse) GetRecords() []*QueuedRecord {
@@ -1838,19 +1899,21 @@ type QueuedRecord struct {
 	Error          *ItemError             `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`   // why it cannot be read
 	State          RecordState            `protobuf:"varint,4,opt,name=state,proto3,enum=mq.v1.RecordState" json:"state,omitempty"`
 	FailedAttempts int32                  `protobuf:"varint,5,opt,name=failed_attempts,json=failedAttempts,proto3" json:"failed_attempts,omitempty"`
-	Holder         string                 `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"`               // if locked: the label of the consumer; empty after Pull
+	Holder         string                 `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"`               // if locked: the client's name, user and address; may be empty after a leader change
 	DueAt          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=due_at,json=dueAt,proto3" json:"due_at,omitempty"`    // if parked
 	DiedAt         *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=died_at,json=diedAt,proto3" json:"died_at,omitempty"` // if dead
 	DeathCause     DeathCause             `protobuf:"varint,9,opt,name=death_cause,json=deathCause,proto3,enum=mq.v1.DeathCause" json:"death_cause,omitempty"`
 	DeathReason    string                 `protobuf:"bytes,10,opt,name=death_reason,json=deathReason,proto3" json:"death_reason,omitempty"` // the reason of the REJECT or the last RELEASE, or how the last attempt has ended without an ack
 	HalfHandle     string                 `protobuf:"bytes,11,opt,name=half_handle,json=halfHandle,proto3" json:"half_handle,omitempty"`    // of a half message, for ProducerService.Resolve
+	LockedAt       *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=locked_at,json=lockedAt,proto3" json:"locked_at,omitempty"`          // if locked; absent if an earlier leader has delivered the record
+	Version        string                 `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`                            // identifies this lock or this death; opaque; empty in other states, and from a leader before 0.16
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *QueuedRecord) Reset() {
 	*x = QueuedRecord{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1925,7 @@ func (x *QueuedRecord) String() string {
 func (*QueuedRecord) ProtoMessage() {}
 
 func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[24]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1938,7 @@ func (x *QueuedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecord.ProtoReflect.Descriptor instead.
 func (*QueuedRecord) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{24}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *QueuedRecord) GetOffset() int64 {
@@ -1955,19 +2018,222 @@ func (x *QueuedRecord) GetHalfHandle() string {
 	return ""
 }
 
+func (x *QueuedRecord) GetLockedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LockedAt
+	}
+	return nil
+}
+
+func (x *QueuedRecord) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+type CountDeadLettersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Partition     *int32                 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"` // absent: all
+	Filter        *DeathFilter           `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`              // absent: all dead letters
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountDeadLettersRequest) Reset() {
+	*x = CountDeadLettersRequest{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountDeadLettersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountDeadLettersRequest) ProtoMessage() {}
+
+func (x *CountDeadLettersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountDeadLettersRequest.ProtoReflect.Descriptor instead.
+func (*CountDeadLettersRequest) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *CountDeadLettersRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CountDeadLettersRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CountDeadLettersRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *CountDeadLettersRequest) GetFilter() *DeathFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+type CountDeadLettersResponse struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	Counts               []*DeathCount          `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"`                                                                 // the first 1,000 pairs of a cause and a reason that were found, the most frequent first
+	OtherCount           int64                  `protobuf:"varint,2,opt,name=other_count,json=otherCount,proto3" json:"other_count,omitempty"`                                      // the dead letters with further reasons
+	IncompletePartitions []int32                `protobuf:"varint,3,rep,packed,name=incomplete_partitions,json=incompletePartitions,proto3" json:"incomplete_partitions,omitempty"` // their leaders have not answered, or the call has examined a million dead letters
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *CountDeadLettersResponse) Reset() {
+	*x = CountDeadLettersResponse{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountDeadLettersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountDeadLettersResponse) ProtoMessage() {}
+
+func (x *CountDeadLettersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountDeadLettersResponse.ProtoReflect.Descriptor instead.
+func (*CountDeadLettersResponse) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *CountDeadLettersResponse) GetCounts() []*DeathCount {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+func (x *CountDeadLettersResponse) GetOtherCount() int64 {
+	if x != nil {
+		return x.OtherCount
+	}
+	return 0
+}
+
+func (x *CountDeadLettersResponse) GetIncompletePartitions() []int32 {
+	if x != nil {
+		return x.IncompletePartitions
+	}
+	return nil
+}
+
+type DeathCount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         DeathCause             `protobuf:"varint,1,opt,name=cause,proto3,enum=mq.v1.DeathCause" json:"cause,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Count         int64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeathCount) Reset() {
+	*x = DeathCount{}
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeathCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeathCount) ProtoMessage() {}
+
+func (x *DeathCount) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeathCount.ProtoReflect.Descriptor instead.
+func (*DeathCount) Descriptor() ([]byte, []int) {
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *DeathCount) GetCause() DeathCause {
+	if x != nil {
+		return x.Cause
+	}
+	return DeathCause_DEATH_CAUSE_UNSPECIFIED
+}
+
+func (x *DeathCount) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeathCount) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partition     int32                  `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	Offsets       []int64                `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"` // 1 to 10,000
+	Versions      []string               `protobuf:"bytes,5,rep,name=versions,proto3" json:"versions,omitempty"`       // none, or the QueuedRecord.version that each of `offsets` must still have
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2245,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[25]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2258,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{25}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CancelRequest) GetTopic() string {
@@ -2023,6 +2289,13 @@ func (x *CancelRequest) GetOffsets() []int64 {
 	return nil
 }
 
+func (x *CancelRequest) GetVersions() []string {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
 type CancelResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RecordCount   int64                  `protobuf:"varint,1,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"` // how many of the records were not settled before
@@ -2032,7 +2305,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2317,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[26]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2330,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{26}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CancelResponse) GetRecordCount() int64 {
@@ -2073,13 +2346,16 @@ type RedriveRequest struct {
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partition     *int32                 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"` // absent: all; if the call fails, some of them may have been changed
 	Offsets       []int64                `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`    // up to 10,000, of `partition`; none: all dead letters
+	Versions      []string               `protobuf:"bytes,5,rep,name=versions,proto3" json:"versions,omitempty"`          // none, or the QueuedRecord.version that each of `offsets` must still have
+	AsOf          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`      // only records that had died by then; see QueuePartition.as_of
+	Filter        *DeathFilter           `protobuf:"bytes,7,opt,name=filter,proto3" json:"filter,omitempty"`              // only these dead letters. With any condition, discarded records stay discarded.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2367,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[27]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2380,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{27}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RedriveRequest) GetTopic() string {
@@ -2135,6 +2411,27 @@ func (x *RedriveRequest) GetOffsets() []int64 {
 	return nil
 }
 
+func (x *RedriveRequest) GetVersions() []string {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *RedriveRequest) GetAsOf() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
+func (x *RedriveRequest) GetFilter() *DeathFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
 type RedriveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RecordCount   int64                  `protobuf:"varint,1,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
@@ -2144,7 +2441,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2453,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[28]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2466,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{28}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RedriveResponse) GetRecordCount() int64 {
@@ -2185,13 +2482,15 @@ type ReleaseLocksRequest struct {
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partition     *int32                 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"` // absent: all; if the call fails, some of them may have been changed
 	Offsets       []int64                `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`    // up to 10,000, of `partition`; none: all locked records
+	Versions      []string               `protobuf:"bytes,5,rep,name=versions,proto3" json:"versions,omitempty"`          // none, or the QueuedRecord.version that each of `offsets` must still have
+	AsOf          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`      // only locks that had been taken by then; see QueuePartition.as_of
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseLocksRequest) Reset() {
 	*x = ReleaseLocksRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2502,7 @@ func (x *ReleaseLocksRequest) String() string {
 func (*ReleaseLocksRequest) ProtoMessage() {}
 
 func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[29]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2515,7 @@ func (x *ReleaseLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{29}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReleaseLocksRequest) GetTopic() string {
@@ -2247,6 +2546,20 @@ func (x *ReleaseLocksRequest) GetOffsets() []int64 {
 	return nil
 }
 
+func (x *ReleaseLocksRequest) GetVersions() []string {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *ReleaseLocksRequest) GetAsOf() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
 type ReleaseLocksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RecordCount   int64                  `protobuf:"varint,1,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
@@ -2256,7 +2569,7 @@ type ReleaseLocksResponse struct {
 
 func (x *ReleaseLocksResponse) Reset() {
 	*x = ReleaseLocksResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2581,7 @@ func (x *ReleaseLocksResponse) String() string {
 func (*ReleaseLocksResponse) ProtoMessage() {}
 
 func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[30]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2594,7 @@ func (x *ReleaseLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLocksResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLocksResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{30}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReleaseLocksResponse) GetRecordCount() int64 {
@@ -2297,13 +2610,15 @@ type PurgeRequest struct {
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partition     *int32                 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"` // absent: all; if the call fails, some of them may have been changed
 	Dead          bool                   `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`                 // purge the dead letters, and nothing else
+	AsOf          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`      // with `dead`: only records that had died by then; see QueuePartition.as_of
+	Filter        *DeathFilter           `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`              // with `dead`: only these dead letters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2630,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[31]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2643,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{31}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PurgeRequest) GetTopic() string {
@@ -2359,6 +2674,20 @@ func (x *PurgeRequest) GetDead() bool {
 	return false
 }
 
+func (x *PurgeRequest) GetAsOf() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
+func (x *PurgeRequest) GetFilter() *DeathFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
 type PurgeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RecordCount   int64                  `protobuf:"varint,1,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
@@ -2368,7 +2697,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2709,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[32]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2722,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{32}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PurgeResponse) GetRecordCount() int64 {
@@ -2409,13 +2738,15 @@ type Queue struct {
 	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	PartitionCount int32                  `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
 	Configs        map[string]string      `protobuf:"bytes,4,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // only those that are set on the queue
+	VirtualHost    string                 `protobuf:"bytes,5,opt,name=virtual_host,json=virtualHost,proto3" json:"virtual_host,omitempty"`                                                // this and the next are empty unless an AMQP client has declared the queue
+	AmqpName       string                 `protobuf:"bytes,6,opt,name=amqp_name,json=amqpName,proto3" json:"amqp_name,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2758,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[33]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2771,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{33}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Queue) GetTopic() string {
@@ -2471,6 +2802,20 @@ func (x *Queue) GetConfigs() map[string]string {
 	return nil
 }
 
+func (x *Queue) GetVirtualHost() string {
+	if x != nil {
+		return x.VirtualHost
+	}
+	return ""
+}
+
+func (x *Queue) GetAmqpName() string {
+	if x != nil {
+		return x.AmqpName
+	}
+	return ""
+}
+
 type ListQueuesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -2482,7 +2827,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2839,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[34]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2852,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{34}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -2541,7 +2886,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2898,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[35]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2911,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{35}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -2593,7 +2938,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2950,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[36]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2963,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{36}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -2647,7 +2992,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +3004,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[37]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +3017,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{37}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2717,7 +3062,7 @@ type DeadLetterRoute struct {
 
 func (x *DeadLetterRoute) Reset() {
 	*x = DeadLetterRoute{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +3074,7 @@ func (x *DeadLetterRoute) String() string {
 func (*DeadLetterRoute) ProtoMessage() {}
 
 func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[38]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +3087,7 @@ func (x *DeadLetterRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRoute.ProtoReflect.Descriptor instead.
 func (*DeadLetterRoute) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{38}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DeadLetterRoute) GetTopic() string {
@@ -2806,13 +3151,16 @@ type QueuePartition struct {
 	FilteredCount           int64   `protobuf:"varint,18,opt,name=filtered_count,json=filteredCount,proto3" json:"filtered_count,omitempty"`                                   // records that did not match the filter, since the leader was elected
 	WantedFilter            *string `protobuf:"bytes,19,opt,name=wanted_filter,json=wantedFilter,proto3,oneof" json:"wanted_filter,omitempty"`                                 // that of a RocketMQ consumer which waits until the queue's own is unused; empty: none
 	CommittedCount          int64   `protobuf:"varint,20,opt,name=committed_count,json=committedCount,proto3" json:"committed_count,omitempty"`                                // half messages among the parked records that have yet to be appended to their topic
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// The leader's time of these counts. To act only on the locks or dead letters that were counted, send the latest one of
+	// all partitions as a request's `as_of`. Absent if the leader runs 0.15.
+	AsOf          *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueuePartition) Reset() {
 	*x = QueuePartition{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +3172,7 @@ func (x *QueuePartition) String() string {
 func (*QueuePartition) ProtoMessage() {}
 
 func (x *QueuePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[39]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +3185,7 @@ func (x *QueuePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartition.ProtoReflect.Descriptor instead.
 func (*QueuePartition) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{39}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *QueuePartition) GetPartition() int32 {
@@ -2980,6 +3328,13 @@ func (x *QueuePartition) GetCommittedCount() int64 {
 	return 0
 }
 
+func (x *QueuePartition) GetAsOf() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
 type QueueConsumer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Label         string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"` // who it is, for people
@@ -2991,7 +3346,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +3358,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[40]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +3371,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{40}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QueueConsumer) GetLabel() string {
@@ -3050,7 +3405,7 @@ type ExplainQueueRequest struct {
 
 func (x *ExplainQueueRequest) Reset() {
 	*x = ExplainQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3417,7 @@ func (x *ExplainQueueRequest) String() string {
 func (*ExplainQueueRequest) ProtoMessage() {}
 
 func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[41]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3430,7 @@ func (x *ExplainQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueRequest.ProtoReflect.Descriptor instead.
 func (*ExplainQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{41}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExplainQueueRequest) GetTopic() string {
@@ -3101,7 +3456,7 @@ type ExplainQueueResponse struct {
 
 func (x *ExplainQueueResponse) Reset() {
 	*x = ExplainQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3468,7 @@ func (x *ExplainQueueResponse) String() string {
 func (*ExplainQueueResponse) ProtoMessage() {}
 
 func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[42]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3481,7 @@ func (x *ExplainQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainQueueResponse.ProtoReflect.Descriptor instead.
 func (*ExplainQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{42}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ExplainQueueResponse) GetFindings() []*HealthFinding {
@@ -3152,7 +3507,7 @@ type ConfigureQueueRequest struct {
 
 func (x *ConfigureQueueRequest) Reset() {
 	*x = ConfigureQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3164,7 +3519,7 @@ func (x *ConfigureQueueRequest) String() string {
 func (*ConfigureQueueRequest) ProtoMessage() {}
 
 func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[43]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3177,7 +3532,7 @@ func (x *ConfigureQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{43}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ConfigureQueueRequest) GetTopic() string {
@@ -3233,7 +3588,7 @@ type ConfigureQueueResponse struct {
 
 func (x *ConfigureQueueResponse) Reset() {
 	*x = ConfigureQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3600,7 @@ func (x *ConfigureQueueResponse) String() string {
 func (*ConfigureQueueResponse) ProtoMessage() {}
 
 func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[44]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3613,7 @@ func (x *ConfigureQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureQueueResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{44}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ConfigureQueueResponse) GetQueue() *Queue {
@@ -3292,7 +3647,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3659,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[45]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3672,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{45}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeleteQueueRequest) GetTopic() string {
@@ -3342,7 +3697,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3709,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mq_v1_queue_service_proto_msgTypes[46]
+	mi := &file_mq_v1_queue_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3722,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{46}
+	return file_mq_v1_queue_service_proto_rawDescGZIP(), []int{50}
 }
 
 var File_mq_v1_queue_service_proto protoreflect.FileDescriptor
@@ -3481,7 +3836,11 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x14StreamingPullStopped\"a\n" +
 	"\tAckResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x03R\rcorrelationId\x12-\n" +
-	"\bfailures\x18\x02 \x03(\v2\x11.mq.v1.AckFailureR\bfailures\"\xc3\x01\n" +
+	"\bfailures\x18\x02 \x03(\v2\x11.mq.v1.AckFailureR\bfailures\"^\n" +
+	"\vDeathFilter\x12'\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x11.mq.v1.DeathCauseR\x05cause\x12\x1b\n" +
+	"\x06reason\x18\x02 \x01(\tH\x00R\x06reason\x88\x01\x01B\t\n" +
+	"\a_reason\"\xef\x01\n" +
 	"\vPeekRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1c\n" +
@@ -3490,11 +3849,12 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"fromOffset\x12\x1f\n" +
 	"\vmax_records\x18\x05 \x01(\x05R\n" +
 	"maxRecords\x12(\n" +
-	"\x05state\x18\x06 \x01(\x0e2\x12.mq.v1.RecordStateR\x05state\"^\n" +
+	"\x05state\x18\x06 \x01(\x0e2\x12.mq.v1.RecordStateR\x05state\x12*\n" +
+	"\x06filter\x18\a \x01(\v2\x12.mq.v1.DeathFilterR\x06filter\"^\n" +
 	"\fPeekResponse\x12-\n" +
 	"\arecords\x18\x01 \x03(\v2\x13.mq.v1.QueuedRecordR\arecords\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
-	"nextOffset\"\xc0\x03\n" +
+	"nextOffset\"\x93\x04\n" +
 	"\fQueuedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12%\n" +
 	"\x06record\x18\x02 \x01(\v2\r.mq.v1.RecordR\x06record\x12&\n" +
@@ -3509,46 +3869,75 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\fdeath_reason\x18\n" +
 	" \x01(\tR\vdeathReason\x12\x1f\n" +
 	"\vhalf_handle\x18\v \x01(\tR\n" +
-	"halfHandle\"s\n" +
+	"halfHandle\x127\n" +
+	"\tlocked_at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\blockedAt\x12\x18\n" +
+	"\aversion\x18\r \x01(\tR\aversion\"\xa2\x01\n" +
+	"\x17CountDeadLettersRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12!\n" +
+	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12*\n" +
+	"\x06filter\x18\x04 \x01(\v2\x12.mq.v1.DeathFilterR\x06filterB\f\n" +
+	"\n" +
+	"_partition\"\x9b\x01\n" +
+	"\x18CountDeadLettersResponse\x12)\n" +
+	"\x06counts\x18\x01 \x03(\v2\x11.mq.v1.DeathCountR\x06counts\x12\x1f\n" +
+	"\vother_count\x18\x02 \x01(\x03R\n" +
+	"otherCount\x123\n" +
+	"\x15incomplete_partitions\x18\x03 \x03(\x05R\x14incompletePartitions\"c\n" +
+	"\n" +
+	"DeathCount\x12'\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x11.mq.v1.DeathCauseR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\"\x8f\x01\n" +
 	"\rCancelRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x18\n" +
-	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\"3\n" +
+	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\x12\x1a\n" +
+	"\bversions\x18\x05 \x03(\tR\bversions\"3\n" +
 	"\x0eCancelResponse\x12!\n" +
-	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\x87\x01\n" +
+	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\x80\x02\n" +
 	"\x0eRedriveRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12!\n" +
 	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12\x18\n" +
-	"\aoffsets\x18\x04 \x03(\x03R\aoffsetsB\f\n" +
+	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\x12\x1a\n" +
+	"\bversions\x18\x05 \x03(\tR\bversions\x12/\n" +
+	"\x05as_of\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04asOf\x12*\n" +
+	"\x06filter\x18\a \x01(\v2\x12.mq.v1.DeathFilterR\x06filterB\f\n" +
 	"\n" +
 	"_partition\"4\n" +
 	"\x0fRedriveResponse\x12!\n" +
-	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\x8c\x01\n" +
+	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\xd9\x01\n" +
 	"\x13ReleaseLocksRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12!\n" +
 	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12\x18\n" +
-	"\aoffsets\x18\x04 \x03(\x03R\aoffsetsB\f\n" +
+	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\x12\x1a\n" +
+	"\bversions\x18\x05 \x03(\tR\bversions\x12/\n" +
+	"\x05as_of\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04asOfB\f\n" +
 	"\n" +
 	"_partition\"9\n" +
 	"\x14ReleaseLocksResponse\x12!\n" +
-	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\x7f\n" +
+	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\xdc\x01\n" +
 	"\fPurgeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12!\n" +
 	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12\x12\n" +
-	"\x04dead\x18\x04 \x01(\bR\x04deadB\f\n" +
+	"\x04dead\x18\x04 \x01(\bR\x04dead\x12/\n" +
+	"\x05as_of\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04asOf\x12*\n" +
+	"\x06filter\x18\x06 \x01(\v2\x12.mq.v1.DeathFilterR\x06filterB\f\n" +
 	"\n" +
 	"_partition\"2\n" +
 	"\rPurgeResponse\x12!\n" +
-	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\xcd\x01\n" +
+	"\frecord_count\x18\x01 \x01(\x03R\vrecordCount\"\x8d\x02\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_count\x18\x03 \x01(\x05R\x0epartitionCount\x123\n" +
-	"\aconfigs\x18\x04 \x03(\v2\x19.mq.v1.Queue.ConfigsEntryR\aconfigs\x1a:\n" +
+	"\aconfigs\x18\x04 \x03(\v2\x19.mq.v1.Queue.ConfigsEntryR\aconfigs\x12!\n" +
+	"\fvirtual_host\x18\x05 \x01(\tR\vvirtualHost\x12\x1b\n" +
+	"\tamqp_name\x18\x06 \x01(\tR\bamqpName\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"e\n" +
@@ -3578,7 +3967,7 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
 	"\bobstacle\x18\x05 \x01(\tR\bobstacleB\v\n" +
 	"\t_exchangeB\x0e\n" +
-	"\f_routing_key\"\xda\a\n" +
+	"\f_routing_key\"\x8b\b\n" +
 	"\x0eQueuePartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12&\n" +
 	"\x05error\x18\x02 \x01(\v2\x10.mq.v1.ItemErrorR\x05error\x12\x1f\n" +
@@ -3602,7 +3991,8 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x1alast_invalid_header_offset\x18\x11 \x01(\x03R\x17lastInvalidHeaderOffset\x12%\n" +
 	"\x0efiltered_count\x18\x12 \x01(\x03R\rfilteredCount\x12(\n" +
 	"\rwanted_filter\x18\x13 \x01(\tH\x00R\fwantedFilter\x88\x01\x01\x12'\n" +
-	"\x0fcommitted_count\x18\x14 \x01(\x03R\x0ecommittedCount\x1aC\n" +
+	"\x0fcommitted_count\x18\x14 \x01(\x03R\x0ecommittedCount\x12/\n" +
+	"\x05as_of\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x04asOf\x1aC\n" +
 	"\x15DiscardedByCauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\x10\n" +
@@ -3658,12 +4048,13 @@ const file_mq_v1_queue_service_proto_rawDesc = "" +
 	"\x14DEATH_CAUSE_REJECTED\x10\x01\x12\x19\n" +
 	"\x15DEATH_CAUSE_EXHAUSTED\x10\x02\x12\x17\n" +
 	"\x13DEATH_CAUSE_EXPIRED\x10\x03\x12\x18\n" +
-	"\x14DEATH_CAUSE_OVERFLOW\x10\x042\xc6\x06\n" +
+	"\x14DEATH_CAUSE_OVERFLOW\x10\x042\x9b\a\n" +
 	"\fQueueService\x12/\n" +
 	"\x04Pull\x12\x12.mq.v1.PullRequest\x1a\x13.mq.v1.PullResponse\x12D\n" +
 	"\vAcknowledge\x12\x19.mq.v1.AcknowledgeRequest\x1a\x1a.mq.v1.AcknowledgeResponse\x123\n" +
 	"\x04Work\x12\x12.mq.v1.WorkRequest\x1a\x13.mq.v1.WorkResponse(\x010\x01\x12/\n" +
-	"\x04Peek\x12\x12.mq.v1.PeekRequest\x1a\x13.mq.v1.PeekResponse\x125\n" +
+	"\x04Peek\x12\x12.mq.v1.PeekRequest\x1a\x13.mq.v1.PeekResponse\x12S\n" +
+	"\x10CountDeadLetters\x12\x1e.mq.v1.CountDeadLettersRequest\x1a\x1f.mq.v1.CountDeadLettersResponse\x125\n" +
 	"\x06Cancel\x12\x14.mq.v1.CancelRequest\x1a\x15.mq.v1.CancelResponse\x128\n" +
 	"\aRedrive\x12\x15.mq.v1.RedriveRequest\x1a\x16.mq.v1.RedriveResponse\x12G\n" +
 	"\fReleaseLocks\x12\x1a.mq.v1.ReleaseLocksRequest\x1a\x1b.mq.v1.ReleaseLocksResponse\x122\n" +
@@ -3689,75 +4080,79 @@ func file_mq_v1_queue_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_queue_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_mq_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_mq_v1_queue_service_proto_goTypes = []any{
-	(AckAction)(0),                 // 0: mq.v1.AckAction
-	(LossCause)(0),                 // 1: mq.v1.LossCause
-	(RecordState)(0),               // 2: mq.v1.RecordState
-	(DeathCause)(0),                // 3: mq.v1.DeathCause
-	(*LockedRecords)(nil),          // 4: mq.v1.LockedRecords
-	(*Delivery)(nil),               // 5: mq.v1.Delivery
-	(*Ack)(nil),                    // 6: mq.v1.Ack
-	(*AckFailure)(nil),             // 7: mq.v1.AckFailure
-	(*PullRequest)(nil),            // 8: mq.v1.PullRequest
-	(*PullResponse)(nil),           // 9: mq.v1.PullResponse
-	(*AcknowledgeRequest)(nil),     // 10: mq.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),    // 11: mq.v1.AcknowledgeResponse
-	(*WorkRequest)(nil),            // 12: mq.v1.WorkRequest
-	(*WorkStart)(nil),              // 13: mq.v1.WorkStart
-	(*WorkLimit)(nil),              // 14: mq.v1.WorkLimit
-	(*WorkClose)(nil),              // 15: mq.v1.WorkClose
-	(*WorkHeartbeat)(nil),          // 16: mq.v1.WorkHeartbeat
-	(*WorkResponse)(nil),           // 17: mq.v1.WorkResponse
-	(*WorkStarted)(nil),            // 18: mq.v1.WorkStarted
-	(*WorkReclaim)(nil),            // 19: mq.v1.WorkReclaim
-	(*WorkLost)(nil),               // 20: mq.v1.WorkLost
-	(*WorkAlive)(nil),              // 21: mq.v1.WorkAlive
-	(*StreamingAck)(nil),           // 22: mq.v1.StreamingAck
-	(*StreamingPullStop)(nil),      // 23: mq.v1.StreamingPullStop
-	(*StreamingPullStopped)(nil),   // 24: mq.v1.StreamingPullStopped
-	(*AckResult)(nil),              // 25: mq.v1.AckResult
-	(*PeekRequest)(nil),            // 26: mq.v1.PeekRequest
-	(*PeekResponse)(nil),           // 27: mq.v1.PeekResponse
-	(*QueuedRecord)(nil),           // 28: mq.v1.QueuedRecord
-	(*CancelRequest)(nil),          // 29: mq.v1.CancelRequest
-	(*CancelResponse)(nil),         // 30: mq.v1.CancelResponse
-	(*RedriveRequest)(nil),         // 31: mq.v1.RedriveRequest
-	(*RedriveResponse)(nil),        // 32: mq.v1.RedriveResponse
-	(*ReleaseLocksRequest)(nil),    // 33: mq.v1.ReleaseLocksRequest
-	(*ReleaseLocksResponse)(nil),   // 34: mq.v1.ReleaseLocksResponse
-	(*PurgeRequest)(nil),           // 35: mq.v1.PurgeRequest
-	(*PurgeResponse)(nil),          // 36: mq.v1.PurgeResponse
-	(*Queue)(nil),                  // 37: mq.v1.Queue
-	(*ListQueuesRequest)(nil),      // 38: mq.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),     // 39: mq.v1.ListQueuesResponse
-	(*DescribeQueueRequest)(nil),   // 40: mq.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),  // 41: mq.v1.DescribeQueueResponse
-	(*DeadLetterRoute)(nil),        // 42: mq.v1.DeadLetterRoute
-	(*QueuePartition)(nil),         // 43: mq.v1.QueuePartition
-	(*QueueConsumer)(nil),          // 44: mq.v1.QueueConsumer
-	(*ExplainQueueRequest)(nil),    // 45: mq.v1.ExplainQueueRequest
-	(*ExplainQueueResponse)(nil),   // 46: mq.v1.ExplainQueueResponse
-	(*ConfigureQueueRequest)(nil),  // 47: mq.v1.ConfigureQueueRequest
-	(*ConfigureQueueResponse)(nil), // 48: mq.v1.ConfigureQueueResponse
-	(*DeleteQueueRequest)(nil),     // 49: mq.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),    // 50: mq.v1.DeleteQueueResponse
-	nil,                            // 51: mq.v1.Queue.ConfigsEntry
-	nil,                            // 52: mq.v1.QueuePartition.DiscardedByCauseEntry
-	nil,                            // 53: mq.v1.ConfigureQueueRequest.SetEntry
-	(*TopicPartition)(nil),         // 54: mq.v1.TopicPartition
-	(*Record)(nil),                 // 55: mq.v1.Record
-	(*ItemError)(nil),              // 56: mq.v1.ItemError
-	(*timestamppb.Timestamp)(nil),  // 57: google.protobuf.Timestamp
-	(*Config)(nil),                 // 58: mq.v1.Config
-	(*HealthFinding)(nil),          // 59: mq.v1.HealthFinding
+	(AckAction)(0),                   // 0: mq.v1.AckAction
+	(LossCause)(0),                   // 1: mq.v1.LossCause
+	(RecordState)(0),                 // 2: mq.v1.RecordState
+	(DeathCause)(0),                  // 3: mq.v1.DeathCause
+	(*LockedRecords)(nil),            // 4: mq.v1.LockedRecords
+	(*Delivery)(nil),                 // 5: mq.v1.Delivery
+	(*Ack)(nil),                      // 6: mq.v1.Ack
+	(*AckFailure)(nil),               // 7: mq.v1.AckFailure
+	(*PullRequest)(nil),              // 8: mq.v1.PullRequest
+	(*PullResponse)(nil),             // 9: mq.v1.PullResponse
+	(*AcknowledgeRequest)(nil),       // 10: mq.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),      // 11: mq.v1.AcknowledgeResponse
+	(*WorkRequest)(nil),              // 12: mq.v1.WorkRequest
+	(*WorkStart)(nil),                // 13: mq.v1.WorkStart
+	(*WorkLimit)(nil),                // 14: mq.v1.WorkLimit
+	(*WorkClose)(nil),                // 15: mq.v1.WorkClose
+	(*WorkHeartbeat)(nil),            // 16: mq.v1.WorkHeartbeat
+	(*WorkResponse)(nil),             // 17: mq.v1.WorkResponse
+	(*WorkStarted)(nil),              // 18: mq.v1.WorkStarted
+	(*WorkReclaim)(nil),              // 19: mq.v1.WorkReclaim
+	(*WorkLost)(nil),                 // 20: mq.v1.WorkLost
+	(*WorkAlive)(nil),                // 21: mq.v1.WorkAlive
+	(*StreamingAck)(nil),             // 22: mq.v1.StreamingAck
+	(*StreamingPullStop)(nil),        // 23: mq.v1.StreamingPullStop
+	(*StreamingPullStopped)(nil),     // 24: mq.v1.StreamingPullStopped
+	(*AckResult)(nil),                // 25: mq.v1.AckResult
+	(*DeathFilter)(nil),              // 26: mq.v1.DeathFilter
+	(*PeekRequest)(nil),              // 27: mq.v1.PeekRequest
+	(*PeekResponse)(nil),             // 28: mq.v1.PeekResponse
+	(*QueuedRecord)(nil),             // 29: mq.v1.QueuedRecord
+	(*CountDeadLettersRequest)(nil),  // 30: mq.v1.CountDeadLettersRequest
+	(*CountDeadLettersResponse)(nil), // 31: mq.v1.CountDeadLettersResponse
+	(*DeathCount)(nil),               // 32: mq.v1.DeathCount
+	(*CancelRequest)(nil),            // 33: mq.v1.CancelRequest
+	(*CancelResponse)(nil),           // 34: mq.v1.CancelResponse
+	(*RedriveRequest)(nil),           // 35: mq.v1.RedriveRequest
+	(*RedriveResponse)(nil),          // 36: mq.v1.RedriveResponse
+	(*ReleaseLocksRequest)(nil),      // 37: mq.v1.ReleaseLocksRequest
+	(*ReleaseLocksResponse)(nil),     // 38: mq.v1.ReleaseLocksResponse
+	(*PurgeRequest)(nil),             // 39: mq.v1.PurgeRequest
+	(*PurgeResponse)(nil),            // 40: mq.v1.PurgeResponse
+	(*Queue)(nil),                    // 41: mq.v1.Queue
+	(*ListQueuesRequest)(nil),        // 42: mq.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),       // 43: mq.v1.ListQueuesResponse
+	(*DescribeQueueRequest)(nil),     // 44: mq.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),    // 45: mq.v1.DescribeQueueResponse
+	(*DeadLetterRoute)(nil),          // 46: mq.v1.DeadLetterRoute
+	(*QueuePartition)(nil),           // 47: mq.v1.QueuePartition
+	(*QueueConsumer)(nil),            // 48: mq.v1.QueueConsumer
+	(*ExplainQueueRequest)(nil),      // 49: mq.v1.ExplainQueueRequest
+	(*ExplainQueueResponse)(nil),     // 50: mq.v1.ExplainQueueResponse
+	(*ConfigureQueueRequest)(nil),    // 51: mq.v1.ConfigureQueueRequest
+	(*ConfigureQueueResponse)(nil),   // 52: mq.v1.ConfigureQueueResponse
+	(*DeleteQueueRequest)(nil),       // 53: mq.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),      // 54: mq.v1.DeleteQueueResponse
+	nil,                              // 55: mq.v1.Queue.ConfigsEntry
+	nil,                              // 56: mq.v1.QueuePartition.DiscardedByCauseEntry
+	nil,                              // 57: mq.v1.ConfigureQueueRequest.SetEntry
+	(*TopicPartition)(nil),           // 58: mq.v1.TopicPartition
+	(*Record)(nil),                   // 59: mq.v1.Record
+	(*ItemError)(nil),                // 60: mq.v1.ItemError
+	(*timestamppb.Timestamp)(nil),    // 61: google.protobuf.Timestamp
+	(*Config)(nil),                   // 62: mq.v1.Config
+	(*HealthFinding)(nil),            // 63: mq.v1.HealthFinding
 }
 var file_mq_v1_queue_service_proto_depIdxs = []int32{
-	54, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
+	58, // 0: mq.v1.LockedRecords.topic_partition:type_name -> mq.v1.TopicPartition
 	5,  // 1: mq.v1.LockedRecords.deliveries:type_name -> mq.v1.Delivery
-	55, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
+	59, // 2: mq.v1.Delivery.record:type_name -> mq.v1.Record
 	0,  // 3: mq.v1.Ack.action:type_name -> mq.v1.AckAction
-	56, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
+	60, // 4: mq.v1.AckFailure.error:type_name -> mq.v1.ItemError
 	4,  // 5: mq.v1.PullResponse.locked:type_name -> mq.v1.LockedRecords
 	6,  // 6: mq.v1.AcknowledgeRequest.acks:type_name -> mq.v1.Ack
 	7,  // 7: mq.v1.AcknowledgeResponse.failures:type_name -> mq.v1.AckFailure
@@ -3777,59 +4172,73 @@ var file_mq_v1_queue_service_proto_depIdxs = []int32{
 	1,  // 21: mq.v1.WorkLost.cause:type_name -> mq.v1.LossCause
 	6,  // 22: mq.v1.StreamingAck.acks:type_name -> mq.v1.Ack
 	7,  // 23: mq.v1.AckResult.failures:type_name -> mq.v1.AckFailure
-	2,  // 24: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
-	28, // 25: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
-	55, // 26: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
-	56, // 27: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
-	2,  // 28: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
-	57, // 29: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
-	57, // 30: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
-	3,  // 31: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
-	51, // 32: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
-	37, // 33: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
-	37, // 34: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
-	58, // 35: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
-	43, // 36: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
-	42, // 37: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
-	56, // 38: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
-	57, // 39: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
-	44, // 40: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
-	52, // 41: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
-	59, // 42: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
-	53, // 43: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
-	37, // 44: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
-	58, // 45: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
-	8,  // 46: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
-	10, // 47: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
-	12, // 48: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
-	26, // 49: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
-	29, // 50: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
-	31, // 51: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
-	33, // 52: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
-	35, // 53: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
-	38, // 54: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
-	40, // 55: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
-	45, // 56: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
-	47, // 57: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
-	49, // 58: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
-	9,  // 59: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
-	11, // 60: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
-	17, // 61: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
-	27, // 62: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
-	30, // 63: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
-	32, // 64: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
-	34, // 65: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
-	36, // 66: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
-	39, // 67: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
-	41, // 68: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
-	46, // 69: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
-	48, // 70: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
-	50, // 71: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
-	59, // [59:72] is the sub-list for method output_type
-	46, // [46:59] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	3,  // 24: mq.v1.DeathFilter.cause:type_name -> mq.v1.DeathCause
+	2,  // 25: mq.v1.PeekRequest.state:type_name -> mq.v1.RecordState
+	26, // 26: mq.v1.PeekRequest.filter:type_name -> mq.v1.DeathFilter
+	29, // 27: mq.v1.PeekResponse.records:type_name -> mq.v1.QueuedRecord
+	59, // 28: mq.v1.QueuedRecord.record:type_name -> mq.v1.Record
+	60, // 29: mq.v1.QueuedRecord.error:type_name -> mq.v1.ItemError
+	2,  // 30: mq.v1.QueuedRecord.state:type_name -> mq.v1.RecordState
+	61, // 31: mq.v1.QueuedRecord.due_at:type_name -> google.protobuf.Timestamp
+	61, // 32: mq.v1.QueuedRecord.died_at:type_name -> google.protobuf.Timestamp
+	3,  // 33: mq.v1.QueuedRecord.death_cause:type_name -> mq.v1.DeathCause
+	61, // 34: mq.v1.QueuedRecord.locked_at:type_name -> google.protobuf.Timestamp
+	26, // 35: mq.v1.CountDeadLettersRequest.filter:type_name -> mq.v1.DeathFilter
+	32, // 36: mq.v1.CountDeadLettersResponse.counts:type_name -> mq.v1.DeathCount
+	3,  // 37: mq.v1.DeathCount.cause:type_name -> mq.v1.DeathCause
+	61, // 38: mq.v1.RedriveRequest.as_of:type_name -> google.protobuf.Timestamp
+	26, // 39: mq.v1.RedriveRequest.filter:type_name -> mq.v1.DeathFilter
+	61, // 40: mq.v1.ReleaseLocksRequest.as_of:type_name -> google.protobuf.Timestamp
+	61, // 41: mq.v1.PurgeRequest.as_of:type_name -> google.protobuf.Timestamp
+	26, // 42: mq.v1.PurgeRequest.filter:type_name -> mq.v1.DeathFilter
+	55, // 43: mq.v1.Queue.configs:type_name -> mq.v1.Queue.ConfigsEntry
+	41, // 44: mq.v1.ListQueuesResponse.queues:type_name -> mq.v1.Queue
+	41, // 45: mq.v1.DescribeQueueResponse.queue:type_name -> mq.v1.Queue
+	62, // 46: mq.v1.DescribeQueueResponse.configs:type_name -> mq.v1.Config
+	47, // 47: mq.v1.DescribeQueueResponse.partitions:type_name -> mq.v1.QueuePartition
+	46, // 48: mq.v1.DescribeQueueResponse.dead_letter_route:type_name -> mq.v1.DeadLetterRoute
+	60, // 49: mq.v1.QueuePartition.error:type_name -> mq.v1.ItemError
+	61, // 50: mq.v1.QueuePartition.oldest_appended_at:type_name -> google.protobuf.Timestamp
+	48, // 51: mq.v1.QueuePartition.consumers:type_name -> mq.v1.QueueConsumer
+	56, // 52: mq.v1.QueuePartition.discarded_by_cause:type_name -> mq.v1.QueuePartition.DiscardedByCauseEntry
+	61, // 53: mq.v1.QueuePartition.as_of:type_name -> google.protobuf.Timestamp
+	63, // 54: mq.v1.ExplainQueueResponse.findings:type_name -> mq.v1.HealthFinding
+	57, // 55: mq.v1.ConfigureQueueRequest.set:type_name -> mq.v1.ConfigureQueueRequest.SetEntry
+	41, // 56: mq.v1.ConfigureQueueResponse.queue:type_name -> mq.v1.Queue
+	62, // 57: mq.v1.ConfigureQueueResponse.configs:type_name -> mq.v1.Config
+	8,  // 58: mq.v1.QueueService.Pull:input_type -> mq.v1.PullRequest
+	10, // 59: mq.v1.QueueService.Acknowledge:input_type -> mq.v1.AcknowledgeRequest
+	12, // 60: mq.v1.QueueService.Work:input_type -> mq.v1.WorkRequest
+	27, // 61: mq.v1.QueueService.Peek:input_type -> mq.v1.PeekRequest
+	30, // 62: mq.v1.QueueService.CountDeadLetters:input_type -> mq.v1.CountDeadLettersRequest
+	33, // 63: mq.v1.QueueService.Cancel:input_type -> mq.v1.CancelRequest
+	35, // 64: mq.v1.QueueService.Redrive:input_type -> mq.v1.RedriveRequest
+	37, // 65: mq.v1.QueueService.ReleaseLocks:input_type -> mq.v1.ReleaseLocksRequest
+	39, // 66: mq.v1.QueueService.Purge:input_type -> mq.v1.PurgeRequest
+	42, // 67: mq.v1.QueueService.ListQueues:input_type -> mq.v1.ListQueuesRequest
+	44, // 68: mq.v1.QueueService.DescribeQueue:input_type -> mq.v1.DescribeQueueRequest
+	49, // 69: mq.v1.QueueService.ExplainQueue:input_type -> mq.v1.ExplainQueueRequest
+	51, // 70: mq.v1.QueueService.ConfigureQueue:input_type -> mq.v1.ConfigureQueueRequest
+	53, // 71: mq.v1.QueueService.DeleteQueue:input_type -> mq.v1.DeleteQueueRequest
+	9,  // 72: mq.v1.QueueService.Pull:output_type -> mq.v1.PullResponse
+	11, // 73: mq.v1.QueueService.Acknowledge:output_type -> mq.v1.AcknowledgeResponse
+	17, // 74: mq.v1.QueueService.Work:output_type -> mq.v1.WorkResponse
+	28, // 75: mq.v1.QueueService.Peek:output_type -> mq.v1.PeekResponse
+	31, // 76: mq.v1.QueueService.CountDeadLetters:output_type -> mq.v1.CountDeadLettersResponse
+	34, // 77: mq.v1.QueueService.Cancel:output_type -> mq.v1.CancelResponse
+	36, // 78: mq.v1.QueueService.Redrive:output_type -> mq.v1.RedriveResponse
+	38, // 79: mq.v1.QueueService.ReleaseLocks:output_type -> mq.v1.ReleaseLocksResponse
+	40, // 80: mq.v1.QueueService.Purge:output_type -> mq.v1.PurgeResponse
+	43, // 81: mq.v1.QueueService.ListQueues:output_type -> mq.v1.ListQueuesResponse
+	45, // 82: mq.v1.QueueService.DescribeQueue:output_type -> mq.v1.DescribeQueueResponse
+	50, // 83: mq.v1.QueueService.ExplainQueue:output_type -> mq.v1.ExplainQueueResponse
+	52, // 84: mq.v1.QueueService.ConfigureQueue:output_type -> mq.v1.ConfigureQueueResponse
+	54, // 85: mq.v1.QueueService.DeleteQueue:output_type -> mq.v1.DeleteQueueResponse
+	72, // [72:86] is the sub-list for method output_type
+	58, // [58:72] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_queue_service_proto_init() }
@@ -3862,18 +4271,20 @@ func file_mq_v1_queue_service_proto_init() {
 		(*WorkResponse_Lost)(nil),
 		(*WorkResponse_Alive)(nil),
 	}
-	file_mq_v1_queue_service_proto_msgTypes[27].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[29].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[22].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[26].OneofWrappers = []any{}
 	file_mq_v1_queue_service_proto_msgTypes[31].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[38].OneofWrappers = []any{}
-	file_mq_v1_queue_service_proto_msgTypes[39].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[33].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[35].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_mq_v1_queue_service_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_queue_service_proto_rawDesc), len(file_mq_v1_queue_service_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   50,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

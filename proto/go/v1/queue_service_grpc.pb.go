@@ -19,19 +19,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	QueueService_Pull_FullMethodName           = "/mq.v1.QueueService/Pull"
-	QueueService_Acknowledge_FullMethodName    = "/mq.v1.QueueService/Acknowledge"
-	QueueService_Work_FullMethodName           = "/mq.v1.QueueService/Work"
-	QueueService_Peek_FullMethodName           = "/mq.v1.QueueService/Peek"
-	QueueService_Cancel_FullMethodName         = "/mq.v1.QueueService/Cancel"
-	QueueService_Redrive_FullMethodName        = "/mq.v1.QueueService/Redrive"
-	QueueService_ReleaseLocks_FullMethodName   = "/mq.v1.QueueService/ReleaseLocks"
-	QueueService_Purge_FullMethodName          = "/mq.v1.QueueService/Purge"
-	QueueService_ListQueues_FullMethodName     = "/mq.v1.QueueService/ListQueues"
-	QueueService_DescribeQueue_FullMethodName  = "/mq.v1.QueueService/DescribeQueue"
-	QueueService_ExplainQueue_FullMethodName   = "/mq.v1.QueueService/ExplainQueue"
-	QueueService_ConfigureQueue_FullMethodName = "/mq.v1.QueueService/ConfigureQueue"
-	QueueService_DeleteQueue_FullMethodName    = "/mq.v1.QueueService/DeleteQueue"
+	QueueService_Pull_FullMethodName             = "/mq.v1.QueueService/Pull"
+	QueueService_Acknowledge_FullMethodName      = "/mq.v1.QueueService/Acknowledge"
+	QueueService_Work_FullMethodName             = "/mq.v1.QueueService/Work"
+	QueueService_Peek_FullMethodName             = "/mq.v1.QueueService/Peek"
+	QueueService_CountDeadLetters_FullMethodName = "/mq.v1.QueueService/CountDeadLetters"
+	QueueService_Cancel_FullMethodName           = "/mq.v1.QueueService/Cancel"
+	QueueService_Redrive_FullMethodName          = "/mq.v1.QueueService/Redrive"
+	QueueService_ReleaseLocks_FullMethodName     = "/mq.v1.QueueService/ReleaseLocks"
+	QueueService_Purge_FullMethodName            = "/mq.v1.QueueService/Purge"
+	QueueService_ListQueues_FullMethodName       = "/mq.v1.QueueService/ListQueues"
+	QueueService_DescribeQueue_FullMethodName    = "/mq.v1.QueueService/DescribeQueue"
+	QueueService_ExplainQueue_FullMethodName     = "/mq.v1.QueueService/ExplainQueue"
+	QueueService_ConfigureQueue_FullMethodName   = "/mq.v1.QueueService/ConfigureQueue"
+	QueueService_DeleteQueue_FullMethodName      = "/mq.v1.QueueService/DeleteQueue"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -44,6 +45,10 @@ const (
 //
 // Producers can give a record the headers mq-deliver-at (ms since 1970), mq-ttl-ms and mq-priority, as decimal text.
 // Other values are refused with INVALID_REQUEST.
+//
+// A record can be locked or die again between an operator's look and the operator's action. Cancel, Redrive, ReleaseLocks
+// and Purge therefore take conditions (`versions`, `as_of`, `filter`), and skip the records that do not meet all of them.
+// A partition whose leader runs 0.15 refuses a condition with UNIMPLEMENTED.
 type QueueServiceClient interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.
@@ -74,6 +79,10 @@ type QueueServiceClient interface {
 	// For: operators.
 	// Needs: read topic, read group.
 	Peek(ctx context.Context, in *PeekRequest, opts ...grpc.CallOption) (*PeekResponse, error)
+	// Counts dead letters by their cause and reason, without reading their records.
+	// For: operators.
+	// Needs: read topic, read group.
+	CountDeadLetters(ctx context.Context, in *CountDeadLettersRequest, opts ...grpc.CallOption) (*CountDeadLettersResponse, error)
 	// Settles records, whatever their state. They stay in the topic. A Work stream that holds one gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
@@ -157,6 +166,16 @@ func (c *queueServiceClient) Peek(ctx context.Context, in *PeekRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PeekResponse)
 	err := c.cc.Invoke(ctx, QueueService_Peek_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) CountDeadLetters(ctx context.Context, in *CountDeadLettersRequest, opts ...grpc.CallOption) (*CountDeadLettersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountDeadLettersResponse)
+	err := c.cc.Invoke(ctx, QueueService_CountDeadLetters_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -263,6 +282,10 @@ func (c *queueServiceClient) DeleteQueue(ctx context.Context, in *DeleteQueueReq
 //
 // Producers can give a record the headers mq-deliver-at (ms since 1970), mq-ttl-ms and mq-priority, as decimal text.
 // Other values are refused with INVALID_REQUEST.
+//
+// A record can be locked or die again between an operator's look and the operator's action. Cancel, Redrive, ReleaseLocks
+// and Purge therefore take conditions (`versions`, `as_of`, `filter`), and skip the records that do not meet all of them.
+// A partition whose leader runs 0.15 refuses a condition with UNIMPLEMENTED.
 type QueueServiceServer interface {
 	// Locks records until they are acknowledged or their locks expire. Creates the queue if there is none. A worker that
 	// dies is not noticed, and the records of a lost response wait until their locks expire: prefer Work.
@@ -293,6 +316,10 @@ type QueueServiceServer interface {
 	// For: operators.
 	// Needs: read topic, read group.
 	Peek(context.Context, *PeekRequest) (*PeekResponse, error)
+	// Counts dead letters by their cause and reason, without reading their records.
+	// For: operators.
+	// Needs: read topic, read group.
+	CountDeadLetters(context.Context, *CountDeadLettersRequest) (*CountDeadLettersResponse, error)
 	// Settles records, whatever their state. They stay in the topic. A Work stream that holds one gets WorkLost.
 	// For: operators.
 	// Needs: read topic, alter group.
@@ -350,6 +377,9 @@ func (UnimplementedQueueServiceServer) Work(grpc.BidiStreamingServer[WorkRequest
 }
 func (UnimplementedQueueServiceServer) Peek(context.Context, *PeekRequest) (*PeekResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Peek not implemented")
+}
+func (UnimplementedQueueServiceServer) CountDeadLetters(context.Context, *CountDeadLettersRequest) (*CountDeadLettersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountDeadLetters not implemented")
 }
 func (UnimplementedQueueServiceServer) Cancel(context.Context, *CancelRequest) (*CancelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Cancel not implemented")
@@ -456,6 +486,24 @@ func _QueueService_Peek_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QueueServiceServer).Peek(ctx, req.(*PeekRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_CountDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountDeadLettersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).CountDeadLetters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_CountDeadLetters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).CountDeadLetters(ctx, req.(*CountDeadLettersRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -640,6 +688,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Peek",
 			Handler:    _QueueService_Peek_Handler,
+		},
+		{
+			MethodName: "CountDeadLetters",
+			Handler:    _QueueService_CountDeadLetters_Handler,
 		},
 		{
 			MethodName: "Cancel",

@@ -302,9 +302,11 @@ func (x *ScheduleRun) GetOffset() int64 {
 }
 
 type SetScheduleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Schedule      *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	ValidateOnly  bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Schedule     *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	ValidateOnly bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Fail with INVALID_REQUEST if the name is in use when the call begins. Of two simultaneous calls, both may succeed.
+	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +351,13 @@ func (x *SetScheduleRequest) GetSchedule() *Schedule {
 func (x *SetScheduleRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *SetScheduleRequest) GetCreateOnly() bool {
+	if x != nil {
+		return x.CreateOnly
 	}
 	return false
 }
@@ -839,10 +848,12 @@ const file_mq_v1_schedule_service_proto_rawDesc = "" +
 	"\aproblem\x18\t \x01(\tR\aproblem\"U\n" +
 	"\vScheduleRun\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x03R\x06offset\"f\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\"\x87\x01\n" +
 	"\x12SetScheduleRequest\x12+\n" +
 	"\bschedule\x18\x01 \x01(\v2\x0f.mq.v1.ScheduleR\bschedule\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\x82\x01\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x1f\n" +
+	"\vcreate_only\x18\x03 \x01(\bR\n" +
+	"createOnly\"\x82\x01\n" +
 	"\x13SetScheduleResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x01(\bR\acreated\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x127\n" +

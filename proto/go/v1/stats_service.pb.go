@@ -26,43 +26,49 @@ const (
 type Metric int32
 
 const (
-	Metric_METRIC_UNSPECIFIED     Metric = 0 // refused
-	Metric_METRIC_RECORDS_IN      Metric = 1 // per second [topic]
-	Metric_METRIC_BYTES_IN        Metric = 2 // per second [topic]
-	Metric_METRIC_BYTES_OUT       Metric = 3 // per second, read from the logs [topic]
-	Metric_METRIC_COMMIT_SECONDS  Metric = 4 // the 99th percentile, on the slowest broker; a gap while nothing is written
-	Metric_METRIC_DISK_FREE_BYTES Metric = 5 // on the fullest broker
-	Metric_METRIC_LAG_SECONDS     Metric = 6 // the highest [group]
-	Metric_METRIC_LAG_RECORDS     Metric = 7 // [group]
-	Metric_METRIC_READY_RECORDS   Metric = 8 // [queue: topic and group]
-	Metric_METRIC_DEAD_RECORDS    Metric = 9 // [queue: topic and group]
+	Metric_METRIC_UNSPECIFIED       Metric = 0  // refused
+	Metric_METRIC_RECORDS_IN        Metric = 1  // per second [topic]
+	Metric_METRIC_BYTES_IN          Metric = 2  // per second [topic]
+	Metric_METRIC_BYTES_OUT         Metric = 3  // per second, read from the logs [topic]
+	Metric_METRIC_COMMIT_SECONDS    Metric = 4  // the 99th percentile, on the slowest broker; a gap while nothing is written
+	Metric_METRIC_DISK_FREE_BYTES   Metric = 5  // on the fullest broker
+	Metric_METRIC_LAG_SECONDS       Metric = 6  // the highest [group]
+	Metric_METRIC_LAG_RECORDS       Metric = 7  // [group]
+	Metric_METRIC_READY_RECORDS     Metric = 8  // [queue: topic and group]
+	Metric_METRIC_DEAD_RECORDS      Metric = 9  // [queue: topic and group]
+	Metric_METRIC_RECORDS_DELIVERED Metric = 10 // per second [queue: topic and group]
+	Metric_METRIC_RECORDS_ACCEPTED  Metric = 11 // per second [queue: topic and group]
 )
 
 // Enum value maps for Metric.
 var (
 	Metric_name = map[int32]string{
-		0: "METRIC_UNSPECIFIED",
-		1: "METRIC_RECORDS_IN",
-		2: "METRIC_BYTES_IN",
-		3: "METRIC_BYTES_OUT",
-		4: "METRIC_COMMIT_SECONDS",
-		5: "METRIC_DISK_FREE_BYTES",
-		6: "METRIC_LAG_SECONDS",
-		7: "METRIC_LAG_RECORDS",
-		8: "METRIC_READY_RECORDS",
-		9: "METRIC_DEAD_RECORDS",
+		0:  "METRIC_UNSPECIFIED",
+		1:  "METRIC_RECORDS_IN",
+		2:  "METRIC_BYTES_IN",
+		3:  "METRIC_BYTES_OUT",
+		4:  "METRIC_COMMIT_SECONDS",
+		5:  "METRIC_DISK_FREE_BYTES",
+		6:  "METRIC_LAG_SECONDS",
+		7:  "METRIC_LAG_RECORDS",
+		8:  "METRIC_READY_RECORDS",
+		9:  "METRIC_DEAD_RECORDS",
+		10: "METRIC_RECORDS_DELIVERED",
+		11: "METRIC_RECORDS_ACCEPTED",
 	}
 	Metric_value = map[string]int32{
-		"METRIC_UNSPECIFIED":     0,
-		"METRIC_RECORDS_IN":      1,
-		"METRIC_BYTES_IN":        2,
-		"METRIC_BYTES_OUT":       3,
-		"METRIC_COMMIT_SECONDS":  4,
-		"METRIC_DISK_FREE_BYTES": 5,
-		"METRIC_LAG_SECONDS":     6,
-		"METRIC_LAG_RECORDS":     7,
-		"METRIC_READY_RECORDS":   8,
-		"METRIC_DEAD_RECORDS":    9,
+		"METRIC_UNSPECIFIED":       0,
+		"METRIC_RECORDS_IN":        1,
+		"METRIC_BYTES_IN":          2,
+		"METRIC_BYTES_OUT":         3,
+		"METRIC_COMMIT_SECONDS":    4,
+		"METRIC_DISK_FREE_BYTES":   5,
+		"METRIC_LAG_SECONDS":       6,
+		"METRIC_LAG_RECORDS":       7,
+		"METRIC_READY_RECORDS":     8,
+		"METRIC_DEAD_RECORDS":      9,
+		"METRIC_RECORDS_DELIVERED": 10,
+		"METRIC_RECORDS_ACCEPTED":  11,
 	}
 )
 
@@ -301,7 +307,8 @@ type TopicStats struct {
 	BytesInPerSecond   *int64                 `protobuf:"varint,7,opt,name=bytes_in_per_second,json=bytesInPerSecond,proto3,oneof" json:"bytes_in_per_second,omitempty"`
 	BytesOutPerSecond  *int64                 `protobuf:"varint,8,opt,name=bytes_out_per_second,json=bytesOutPerSecond,proto3,oneof" json:"bytes_out_per_second,omitempty"`
 	GroupCount         *int64                 `protobuf:"varint,9,opt,name=group_count,json=groupCount,proto3,oneof" json:"group_count,omitempty"`
-	LagMs              *int64                 `protobuf:"varint,10,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"` // of the group that is furthest behind
+	LagMs              *int64                 `protobuf:"varint,10,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`                            // of the group that is furthest behind
+	RecordsInRate      *float64               `protobuf:"fixed64,11,opt,name=records_in_rate,json=recordsInRate,proto3,oneof" json:"records_in_rate,omitempty"` // records_in_per_second without rounding
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -402,6 +409,13 @@ func (x *TopicStats) GetGroupCount() int64 {
 func (x *TopicStats) GetLagMs() int64 {
 	if x != nil && x.LagMs != nil {
 		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *TopicStats) GetRecordsInRate() float64 {
+	if x != nil && x.RecordsInRate != nil {
+		return *x.RecordsInRate
 	}
 	return 0
 }
@@ -747,8 +761,12 @@ type QueueStats struct {
 	RecordsInPerSecond *int64 `protobuf:"varint,12,opt,name=records_in_per_second,json=recordsInPerSecond,proto3,oneof" json:"records_in_per_second,omitempty"` // appended to its topic
 	DeliveredPerSecond *int64 `protobuf:"varint,13,opt,name=delivered_per_second,json=deliveredPerSecond,proto3,oneof" json:"delivered_per_second,omitempty"`
 	AcceptedPerSecond  *int64 `protobuf:"varint,14,opt,name=accepted_per_second,json=acceptedPerSecond,proto3,oneof" json:"accepted_per_second,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The same rates without rounding.
+	RecordsInRate *float64 `protobuf:"fixed64,15,opt,name=records_in_rate,json=recordsInRate,proto3,oneof" json:"records_in_rate,omitempty"`
+	DeliveredRate *float64 `protobuf:"fixed64,16,opt,name=delivered_rate,json=deliveredRate,proto3,oneof" json:"delivered_rate,omitempty"`
+	AcceptedRate  *float64 `protobuf:"fixed64,17,opt,name=accepted_rate,json=acceptedRate,proto3,oneof" json:"accepted_rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueStats) Reset() {
@@ -875,6 +893,27 @@ func (x *QueueStats) GetDeliveredPerSecond() int64 {
 func (x *QueueStats) GetAcceptedPerSecond() int64 {
 	if x != nil && x.AcceptedPerSecond != nil {
 		return *x.AcceptedPerSecond
+	}
+	return 0
+}
+
+func (x *QueueStats) GetRecordsInRate() float64 {
+	if x != nil && x.RecordsInRate != nil {
+		return *x.RecordsInRate
+	}
+	return 0
+}
+
+func (x *QueueStats) GetDeliveredRate() float64 {
+	if x != nil && x.DeliveredRate != nil {
+		return *x.DeliveredRate
+	}
+	return 0
+}
+
+func (x *QueueStats) GetAcceptedRate() float64 {
+	if x != nil && x.AcceptedRate != nil {
+		return *x.AcceptedRate
 	}
 	return 0
 }
@@ -1070,7 +1109,8 @@ func (x *ReadHistoryResponse) GetUnanswered() []*UnansweredBroker {
 
 type Series struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// NaN: there is no sample. Empty: there is no such topic, or the caller may not describe the subject.
+	// NaN: there is no sample, or the lag of a group was unknown. Empty: there is no such topic, or the caller may not describe
+	// the subject. For the lag of a group, that includes each of its topics.
 	Values        []float32 `protobuf:"fixed32,1,rep,packed,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1136,7 +1176,7 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\v2\x11.mq.v1.TopicStatsR\x05total\x127\n" +
 	"\n" +
 	"unanswered\x18\x04 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
-	"unanswered\"\xc9\x04\n" +
+	"unanswered\"\x8a\x05\n" +
 	"\n" +
 	"TopicStats\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12-\n" +
@@ -1151,7 +1191,8 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\vgroup_count\x18\t \x01(\x03H\x06R\n" +
 	"groupCount\x88\x01\x01\x12\x1a\n" +
 	"\x06lag_ms\x18\n" +
-	" \x01(\x03H\aR\x05lagMs\x88\x01\x01B\x12\n" +
+	" \x01(\x03H\aR\x05lagMs\x88\x01\x01\x12+\n" +
+	"\x0frecords_in_rate\x18\v \x01(\x01H\bR\rrecordsInRate\x88\x01\x01B\x12\n" +
 	"\x10_partition_countB\r\n" +
 	"\v_size_bytesB\x0f\n" +
 	"\r_record_countB\x18\n" +
@@ -1159,7 +1200,8 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x14_bytes_in_per_secondB\x17\n" +
 	"\x15_bytes_out_per_secondB\x0e\n" +
 	"\f_group_countB\t\n" +
-	"\a_lag_ms\"S\n" +
+	"\a_lag_msB\x12\n" +
+	"\x10_records_in_rate\"S\n" +
 	"\x15ListGroupStatsRequest\x12$\n" +
 	"\x04page\x18\x01 \x01(\v2\x10.mq.v1.StatsPageR\x04page\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\"\x8d\x01\n" +
@@ -1191,7 +1233,7 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\v2\x11.mq.v1.QueueStatsR\x05total\x127\n" +
 	"\n" +
 	"unanswered\x18\x04 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
-	"unanswered\"\x80\x06\n" +
+	"unanswered\"\xbc\a\n" +
 	"\n" +
 	"QueueStats\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1210,7 +1252,11 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x0econsumer_count\x18\v \x01(\x03H\x05R\rconsumerCount\x88\x01\x01\x126\n" +
 	"\x15records_in_per_second\x18\f \x01(\x03H\x06R\x12recordsInPerSecond\x88\x01\x01\x125\n" +
 	"\x14delivered_per_second\x18\r \x01(\x03H\aR\x12deliveredPerSecond\x88\x01\x01\x123\n" +
-	"\x13accepted_per_second\x18\x0e \x01(\x03H\bR\x11acceptedPerSecond\x88\x01\x01B\x0e\n" +
+	"\x13accepted_per_second\x18\x0e \x01(\x03H\bR\x11acceptedPerSecond\x88\x01\x01\x12+\n" +
+	"\x0frecords_in_rate\x18\x0f \x01(\x01H\tR\rrecordsInRate\x88\x01\x01\x12*\n" +
+	"\x0edelivered_rate\x18\x10 \x01(\x01H\n" +
+	"R\rdeliveredRate\x88\x01\x01\x12(\n" +
+	"\raccepted_rate\x18\x11 \x01(\x01H\vR\facceptedRate\x88\x01\x01B\x0e\n" +
 	"\f_ready_countB\x0f\n" +
 	"\r_locked_countB\x0f\n" +
 	"\r_parked_countB\r\n" +
@@ -1219,7 +1265,10 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x0f_consumer_countB\x18\n" +
 	"\x16_records_in_per_secondB\x17\n" +
 	"\x15_delivered_per_secondB\x16\n" +
-	"\x14_accepted_per_second\"|\n" +
+	"\x14_accepted_per_secondB\x12\n" +
+	"\x10_records_in_rateB\x11\n" +
+	"\x0f_delivered_rateB\x10\n" +
+	"\x0e_accepted_rate\"|\n" +
 	"\n" +
 	"SeriesName\x12%\n" +
 	"\x06metric\x18\x01 \x01(\x0e2\r.mq.v1.MetricR\x06metric\x12\x14\n" +
@@ -1238,7 +1287,7 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"unanswered\x18\x04 \x03(\v2\x17.mq.v1.UnansweredBrokerR\n" +
 	"unanswered\" \n" +
 	"\x06Series\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\x02R\x06values*\xfc\x01\n" +
+	"\x06values\x18\x01 \x03(\x02R\x06values*\xb7\x02\n" +
 	"\x06Metric\x12\x16\n" +
 	"\x12METRIC_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11METRIC_RECORDS_IN\x10\x01\x12\x13\n" +
@@ -1249,7 +1298,10 @@ const file_mq_v1_stats_service_proto_rawDesc = "" +
 	"\x12METRIC_LAG_SECONDS\x10\x06\x12\x16\n" +
 	"\x12METRIC_LAG_RECORDS\x10\a\x12\x18\n" +
 	"\x14METRIC_READY_RECORDS\x10\b\x12\x17\n" +
-	"\x13METRIC_DEAD_RECORDS\x10\t2\xc1\x02\n" +
+	"\x13METRIC_DEAD_RECORDS\x10\t\x12\x1c\n" +
+	"\x18METRIC_RECORDS_DELIVERED\x10\n" +
+	"\x12\x1b\n" +
+	"\x17METRIC_RECORDS_ACCEPTED\x10\v2\xc1\x02\n" +
 	"\fStatsService\x12M\n" +
 	"\x0eListTopicStats\x12\x1c.mq.v1.ListTopicStatsRequest\x1a\x1d.mq.v1.ListTopicStatsResponse\x12M\n" +
 	"\x0eListGroupStats\x12\x1c.mq.v1.ListGroupStatsRequest\x1a\x1d.mq.v1.ListGroupStatsResponse\x12M\n" +

@@ -95,6 +95,7 @@ type Transaction struct {
 	ChangeTime      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=change_time,json=changeTime,proto3" json:"change_time,omitempty"` // of the state or the producer
 	// Of a transaction that is open, committing or aborting. Without the topics that the caller may not describe.
 	Partitions    []*TopicPartition `protobuf:"bytes,8,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Version       string            `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"` // tells this transaction from the others of its id; opaque; empty if none has begun
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +184,13 @@ func (x *Transaction) GetPartitions() []*TopicPartition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *Transaction) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 type ListTransactionsRequest struct {
@@ -389,8 +397,11 @@ type AbortTransactionRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	TransactionalId string                 `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	ValidateOnly    bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The Transaction.version to abort. If the id has gone on to another transaction, the call fails with
+	// TRANSACTION_NOT_OPEN. Empty: whichever transaction is open.
+	Version       string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AbortTransactionRequest) Reset() {
@@ -435,6 +446,13 @@ func (x *AbortTransactionRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *AbortTransactionRequest) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 type AbortTransactionResponse struct {
@@ -589,7 +607,7 @@ var File_mq_v1_transaction_service_proto protoreflect.FileDescriptor
 
 const file_mq_v1_transaction_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmq/v1/transaction_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmq/v1/cluster_service.proto\x1a\x12mq/v1/record.proto\"\xfd\x02\n" +
+	"\x1fmq/v1/transaction_service.proto\x12\x05mq.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmq/v1/cluster_service.proto\x1a\x12mq/v1/record.proto\"\x97\x03\n" +
 	"\vTransaction\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.mq.v1.TransactionStateR\x05state\x12\x1f\n" +
@@ -604,7 +622,8 @@ const file_mq_v1_transaction_service_proto_rawDesc = "" +
 	"changeTime\x125\n" +
 	"\n" +
 	"partitions\x18\b \x03(\v2\x15.mq.v1.TopicPartitionR\n" +
-	"partitions\"~\n" +
+	"partitions\x12\x18\n" +
+	"\aversion\x18\t \x01(\tR\aversion\"~\n" +
 	"\x17ListTransactionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -616,10 +635,11 @@ const file_mq_v1_transaction_service_proto_rawDesc = "" +
 	"\x1aDescribeTransactionRequest\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\"S\n" +
 	"\x1bDescribeTransactionResponse\x124\n" +
-	"\vtransaction\x18\x01 \x01(\v2\x12.mq.v1.TransactionR\vtransaction\"i\n" +
+	"\vtransaction\x18\x01 \x01(\v2\x12.mq.v1.TransactionR\vtransaction\"\x83\x01\n" +
 	"\x17AbortTransactionRequest\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"P\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\tR\aversion\"P\n" +
 	"\x18AbortTransactionResponse\x124\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x12.mq.v1.TransactionR\vtransaction\"s\n" +
 	"\x16ExplainHeldBackRequest\x12\x14\n" +

@@ -13,16 +13,16 @@ use crate::{
 
 /// `topic trash list`.
 pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
-    let topics: Vec<json::Topic> = deleted(session).await?.into_iter().map(Into::into).collect();
+    let topics: Vec<json::TrashedTopic> = deleted(session).await?.into_iter().map(Into::into).collect();
     session.output.print(&topics, |_| {
         let to_the_second = |ms: i64| prost_types::Timestamp { seconds: ms.div_euclid(1000), nanos: 0 };
         Table::of(&topics)
-            .column("TOPIC", |topic| &topic.name)
-            .column("ID", |topic| &topic.topic_id)
-            .column("PARTITIONS", |topic| topic.partition_count)
-            .column("RECORDS", |topic| or_dash(topic.record_count))
-            .column("SIZE", |topic| or_dash(topic.size_bytes.map(size)))
-            .column("DELETED", |topic| to_the_second(topic.deleted_at_ms.unwrap_or(0)))
+            .column("TOPIC", |it| &it.topic.name)
+            .column("ID", |it| &it.topic.topic_id)
+            .column("PARTITIONS", |it| it.topic.partition_count)
+            .column("RECORDS", |it| or_dash(it.record_count))
+            .column("SIZE", |it| or_dash(it.size_bytes.map(size)))
+            .column("DELETED", |it| to_the_second(it.topic.deleted_at_ms.unwrap_or(0)))
             .text()
     })
 }
