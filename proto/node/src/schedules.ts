@@ -77,7 +77,7 @@ export async function setSchedule(brokers: Brokers, given: Schedule): Promise<Sc
     skipMissed: given.skipMissed ?? false,
     skipIfUnfinished: given.skipIfUnfinished ?? false,
   };
-  return brokers.call(ScheduleServiceService.setSchedule, { schedule, validateOnly: false });
+  return brokers.call(ScheduleServiceService.setSchedule, { schedule, validateOnly: false, createOnly: false });
 }
 
 export async function listSchedules(brokers: Brokers, topic: string): Promise<ScheduleInfo[]> {
