@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from jobs import BUILD_TIME_MAX_S, ROOT, Figures, Side, running, usage
+from jobs import BUILD_TIME_MAX_S, ROOT, Figures, Side, append_json, running, usage
 from jobs import CLIENTS as JOBS_CLIENTS
 
 #: A copy of benches/features. Its builds reach the libraries, which are copied too, by relative paths.
@@ -129,6 +129,7 @@ def main() -> None:
     parser.add_argument("--brokers", type=int, choices=[1, 3], default=1)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=2, help="the length of a round")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also append all rounds to this file")
     options = parser.parse_intermixed_args()
     if unknown := set(options.features) - set(FEATURES):
         parser.error(f"there is no feature {', '.join(sorted(unknown))}")
@@ -142,6 +143,8 @@ def main() -> None:
     ]
     for feature in features:
         report(feature, rounds)
+    if options.json:
+        append_json(options.json, f"{options.client}, {options.brokers}: features", rounds)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Runs the benchmarks of docs/benchmarks.md, and rewrites the tables of that page with their results.
 
-Needs Linux, Go, Node.js, a JDK, Maven, micromamba, 40 GB of disk and an otherwise idle machine.
+Needs Linux, Go, Node.js, a JDK, Maven, micromamba, redis-server, 40 GB of disk and an otherwise idle machine.
 """
 
 import argparse
@@ -15,6 +15,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from features import FEATURES, reference_of
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "benchmarks.md"
@@ -32,10 +34,11 @@ COMMANDS = [
     f"{CARGO} originals -- --rounds 5 --seconds 4 '1 broker: workload full|1 broker: workload small'",
     f"{CARGO} originals -- --rounds 3 'mqctl produces 1 KiB|mqctl consumes|s defaults|Java consumes|AMQP'",
     f"{JOBS} full full-no-keys paced single",
-    f"{JOBS} full --client go",
-    f"{JOBS} full --client go --brokers 3",
-    f"{JOBS} full --client java",
-    f"{JOBS} full --client node",
+    f"{JOBS} full full-no-keys --client go",
+    f"{JOBS} full full-no-keys --client go --brokers 3",
+    f"{JOBS} full full-no-keys --client java",
+    f"{JOBS} full full-no-keys results results-awaited --client node",
+    "python3 benches/python/features.py {programs} --rounds 5",
     f"{CARGO} replicate -- --rounds 3 'failover|sleep'",
     f"{CARGO} http -- search",
 ]
@@ -80,11 +83,22 @@ TABLES = {
     "libraries": (
         ["Client", "mq", "NATS", "NATS with fsync"],
         [
-            job("Go", "go, 1: full"),
-            job("Go, three brokers", "go, 3: full"),
-            job("Java", "java, 1: full"),
-            job("Node.js", "node, 1: full"),
+            job(f"{label}, {keys}", f"{client}: {load}")
+            for keys, load in [("with keys", "full"), ("without keys", "full-no-keys")]
+            for label, client in [("Go", "go, 1"), ("Go on three brokers", "go, 3"), ("Java", "java, 1"), ("Node.js", "node, 1")]
         ],
+    ),
+    "bullmq": (
+        ["Jobs per second", "mq", "BullMQ"],
+        [
+            beside("bullmq", "Plain jobs", "node, 1: full-no-keys", "jobs/s"),
+            beside("bullmq", "With IDs and results", "node, 1: results", "jobs/s"),
+            beside("bullmq", "The same, and each caller waits for its result", "node, 1: results-awaited", "jobs/s"),
+        ],
+    ),
+    "features": (
+        ["Feature", "Records/s", "Reference"],
+        [Line(f"`{name}`", "go, 1: features", "rate", (name, reference_of(name))) for name in FEATURES if name != reference_of(name)],
     ),
     "stubs": (
         ["Load and metric", "mq", "NATS", "NATS with fsync"],

@@ -30,7 +30,8 @@ async function mq(): Promise<Server> {
   await client.createTopic(queue);
   return {
     enqueue: async (id, value) => {
-      if (!hasResults) return client.send(queue, { value });
+      if (id === undefined) return client.send(queue, { value });
+      if (!hasResults) return client.sendOnce(queue + id, queue, { value });
       const job = await client.enqueue(queue, { value }, { id });
       return awaitsResults ? job.result() : job;
     },
@@ -70,7 +71,7 @@ async function bullmq(): Promise<Server> {
   jobs.setMaxListeners(0);
   return {
     enqueue: async (id, value) => {
-      const options = hasResults ? { jobId: `job-${id}` } : { removeOnComplete: true };
+      const options = { jobId: id && `job-${id}`, removeOnComplete: !hasResults };
       const job = await jobs.add("job", Buffer.alloc(value.length, "x").toString(), options);
       return events ? job.waitUntilFinished(events) : job;
     },

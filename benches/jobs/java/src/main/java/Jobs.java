@@ -57,7 +57,13 @@ class Jobs {
           .prefetch(PREFETCH)
           .start(job -> doneCount.incrementAndGet());
     }
-    return (id, job) -> client.send(QUEUE, Message.of(job)).get();
+    return (id, job) -> {
+      if (id == null) {
+        client.send(QUEUE, Message.of(job)).get();
+      } else {
+        client.sendOnce(QUEUE + id, QUEUE, Message.of(job));
+      }
+    };
   }
 
   static Enqueuer nats() throws Exception {
