@@ -1,5 +1,6 @@
 //! The calls for recurring schedules.
 
+use super::now_ms;
 use crate::program::Program;
 use crate::scene::Scene;
 use mq_client::v1;
@@ -70,7 +71,8 @@ fn check_cron(scene: &Scene, driver: &mut Program) {
 
 fn check_interval(scene: &mut Scene, driver: &mut Program) {
     // In floating-point arithmetic, 1.001 s is slightly less than 1,001 ms.
-    let first_ms = create(driver, "every often 1001");
+    let next_ms = create(driver, "every often 1001");
+    let answered_ms = now_ms();
     let stored = scene.schedule("often");
     assert!(!stored.skip_missed && stored.skip_if_unfinished, "{stored:?}");
 
@@ -80,7 +82,9 @@ fn check_interval(scene: &mut Scene, driver: &mut Program) {
     assert_eq!((tick.key(), tick.value()), (&b"k"[..], &b"tick"[..]));
     assert_eq!((header(tick, "origin"), header(tick, "mq-schedule")), ("driver", "often"));
     let tick_ms: u64 = header(tick, "mq-schedule-time").parse().expect("it is a number");
-    assert!(tick_ms >= first_ms && (tick_ms - first_ms).is_multiple_of(1001), "{first_ms}, {tick_ms}");
+    assert!(tick_ms.abs_diff(next_ms).is_multiple_of(1001), "{next_ms}, {tick_ms}");
+    // The answer names the first future tick, so a tick that fell due during a slow call precedes it.
+    assert!(tick_ms >= next_ms || u128::from(tick_ms) <= answered_ms, "{next_ms}, {tick_ms}, {answered_ms}");
 
     // Another tick may have been under way when the schedule was paused.
     mq_wait::wait_for(|| {
