@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The most lock tokens in one request. A result that repeats all of them stays below the 4 MiB that clients accept.
 const TOKENS_MAX_COUNT: usize = 10_000;
 /// How much of the reason for a rejection goes to the leader, in characters. The leader keeps no more.
-const REASON_CHARS_MAX: usize = 200;
+pub(super) const REASON_CHARS_MAX: usize = 200;
 /// The memory of one lock token, from its request to its result, in bytes.
 const TOKEN_HELD_BYTES: usize = 128;
 /// The memory of an ack besides its tokens, or of its failure, in bytes.

@@ -1,5 +1,6 @@
 //! Converts what the broker says about queues and their records into the API's messages.
 
+use super::acks::REASON_CHARS_MAX;
 use crate::services::admin::config;
 use crate::services::convert::{from_ms, topic_partition};
 use crate::services::record::{copy_out, message};
@@ -15,7 +16,7 @@ use mq_types::batch::Record;
 /// The memory of a delivery besides its key, value and headers, in bytes.
 const DELIVERY_BYTES: usize = 256;
 /// The largest reason in a filter, which is sent to every leader and to the audit log.
-const REASON_BYTES_MAX: usize = 800;
+const REASON_BYTES_MAX: usize = REASON_CHARS_MAX * char::MAX_LEN_UTF8;
 /// Fewer bytes of records than this are always copied out of their batches.
 const SHARED_BYTES_MIN: usize = 64 << 10;
 
@@ -80,8 +81,9 @@ pub(super) fn death_filter(filter: v1::DeathFilter) -> Result<DeathFilter, Error
     };
     if let Some(size_bytes) = filter.reason.as_ref().map(String::len).filter(|size| *size > REASON_BYTES_MAX)
     {
-        let problem =
-            format!("its reason has {size_bytes} bytes, but a dead letter keeps only 200 characters");
+        let problem = format!(
+            "its reason has {size_bytes} bytes, but a dead letter keeps only {REASON_CHARS_MAX} characters"
+        );
         return Err(invalid("filter", problem));
     }
     Ok(DeathFilter { cause: cause.map(Into::into), reason: filter.reason })
