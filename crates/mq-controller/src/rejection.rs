@@ -21,6 +21,14 @@ pub enum Rejection {
     /// A change of a schedule is refused.
     #[error(transparent)]
     Schedule(api::Error),
+    /// A creation would replace something.
+    #[error("the {kind} {name:?} already exists; choose another name")]
+    NameInUse {
+        /// What has the name, such as `policy`.
+        kind: &'static str,
+        /// The name.
+        name: String,
+    },
     /// The virtual host was deleted, or never created.
     #[error("there is no virtual host {host:?}")]
     UnknownHost {
@@ -219,6 +227,7 @@ impl From<Rejection> for api::Error {
     fn from(rejection: Rejection) -> api::Error {
         match rejection {
             Rejection::Access(error) | Rejection::Archive(error) | Rejection::Schedule(error) => error,
+            Rejection::NameInUse { .. } => invalid("name", rejection),
             Rejection::UnknownHost { .. } => invalid("virtual_host", rejection),
             Rejection::UnknownTopic { topic_id } => api::Error::UnknownTopic { topic: topic_id.to_string() },
             Rejection::InTrash { name, .. } => api::Error::UnknownTopic { topic: name },

@@ -190,7 +190,7 @@ pub fn claims(image: &Image, user: &str, command: &Command) -> Vec<Claim> {
             return vec![Claim { taken_over, ..claim(Limit::Partitions, placement.len()) }];
         }
         Command::Cluster(ClusterCommand::ChangeSchedule(change))
-            if matches!(change.action, Some(ScheduleAction::Set(_))) =>
+            if matches!(change.action, Some(ScheduleAction::Set(_) | ScheduleAction::Create(_))) =>
         {
             let old = image.schedules.get(&change.definition.name);
             let old_bytes = old.map_or(0, |old| old.definition.counted_bytes());

@@ -13,6 +13,8 @@ use mq_broker::image::{Host, HostSettings, Policy};
 #[derive(Clone, Copy)]
 pub struct Administration<'a> {
     pub(crate) host: &'a VirtualHost,
+    /// Setting a host or a policy must not replace one.
+    pub(crate) create_only: bool,
 }
 
 /// Checks a policy by itself.
@@ -25,6 +27,12 @@ pub fn check_policy(name: &str, policy: &Policy) -> Result<(), Error> {
 }
 
 impl Administration<'_> {
+    /// With `true`, setting a host or a policy is refused if its name is in use.
+    #[must_use]
+    pub fn create_only(self, create_only: bool) -> Self {
+        Administration { create_only, ..self }
+    }
+
     /// Creates the virtual host, or replaces its settings.
     ///
     /// # Errors
@@ -32,8 +40,10 @@ impl Administration<'_> {
     pub async fn set_host(self, settings: HostSettings, validate_only: bool) -> Result<(), Error> {
         self.authorize_administrator()?;
         hosts::check_host(&self.host.name, &settings)?;
+        self.check_name("virtual host", &self.host.name, || self.host.exists()).await?;
         let is_same = self.is_so(|host| host.settings.as_ref() == Some(&settings)).await?;
-        self.change("", QueueAction::SetHost(settings), validate_only || is_same).await
+        let action = if self.logs_creation() { QueueAction::CreateHost } else { QueueAction::SetHost };
+        self.change("", action(settings), validate_only || is_same).await
     }
 
     /// Deletes the virtual host with all that is in it. Its connections are closed within a second.
@@ -58,12 +68,14 @@ impl Administration<'_> {
         self.authorize_policy_maker()?;
         check_policy(name, &policy)?;
         self.host.check_exists().await?;
-        let is_this = |stored: &Policy| Policy { revision: policy.revision, ..stored.clone() } == policy;
-        let is_same = self.is_so(|host| host.policies.get(name).is_some_and(is_this)).await?;
+        self.check_name("policy", name, || self.holds_here(|host| host.policies.contains_key(name))).await?;
+        let is_same =
+            self.is_so(|host| host.policies.get(name).is_some_and(|it| it.is_same(&policy))).await?;
         if !is_same {
             self.authorize_adopted_topics(&policy)?;
         }
-        self.change(name, QueueAction::SetPolicy(policy), validate_only || is_same).await
+        let action = if self.logs_creation() { QueueAction::CreatePolicy } else { QueueAction::SetPolicy };
+        self.change(name, action(policy), validate_only || is_same).await
     }
 
     /// Deletes a policy.
@@ -110,11 +122,33 @@ impl Administration<'_> {
 
     /// Whether something holds of the host, also in a majority's image. Tools set the same things again and again.
     async fn is_so(self, holds: impl Fn(&Host) -> bool) -> Result<bool, Error> {
-        let holds_here = || self.host.image().topology.hosts.get(&self.host.name).is_some_and(&holds);
-        if holds_here() {
+        if self.holds_here(&holds) {
             self.host.catch_up().await?;
         }
-        Ok(holds_here())
+        Ok(self.holds_here(&holds))
+    }
+
+    fn holds_here(self, holds: impl Fn(&Host) -> bool) -> bool {
+        self.host.image().topology.hosts.get(&self.host.name).is_some_and(holds)
+    }
+
+    /// Refuses to create something whose name is in use.
+    async fn check_name(
+        self,
+        kind: &'static str,
+        name: &str,
+        is_in_use: impl Fn() -> bool,
+    ) -> Result<(), Error> {
+        if !self.create_only {
+            return Ok(());
+        }
+        self.host.catch_up().await?;
+        if is_in_use() { Err(hosts::name_in_use(kind, name)) } else { Ok(()) }
+    }
+
+    /// Whether the controller also refuses a creation that another overtakes.
+    fn logs_creation(self) -> bool {
+        self.create_only && self.host.image().has(hosts::CREATIONS)
     }
 
     async fn change(self, name: &str, action: QueueAction, validate_only: bool) -> Result<(), Error> {

@@ -127,7 +127,7 @@ impl VirtualHost {
 
     /// The changes of the host itself, and of its policies.
     pub fn administration(&self) -> Administration<'_> {
-        Administration { host: self }
+        Administration { host: self, create_only: false }
     }
 
     /// Whether the host exists, as far as this broker knows.

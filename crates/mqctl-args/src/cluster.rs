@@ -43,6 +43,10 @@ pub enum Cluster {
         /// Keep retrying for this long until the broker can be stopped
         #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
         wait: Option<Duration>,
+        /// Restart --wait whenever a quorum that has a leader needs the broker and this host name resolves; also retry
+        /// failed checks
+        #[arg(long, value_name = "HOST", requires = "wait")]
+        hold_while_resolves: Option<String>,
         #[command(flatten)]
         output: OutputArgs,
     },

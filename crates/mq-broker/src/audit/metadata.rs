@@ -75,8 +75,12 @@ fn schedule_change(change: &ScheduleChange) -> String {
     let ScheduleDefinition { name, topic, cron, every_ms, zone, .. } = &change.definition;
     let subject = format!("schedule {} of topic {}", cut(name), cut(topic));
     match change.action {
-        Some(ScheduleAction::Set(_)) if cron.is_empty() => format!("set {subject} to every {every_ms} ms"),
-        Some(ScheduleAction::Set(_)) => format!("set {subject} to cron {cron:?} in zone {zone:?}"),
+        Some(ScheduleAction::Set(_) | ScheduleAction::Create(_)) if cron.is_empty() => {
+            format!("set {subject} to every {every_ms} ms")
+        }
+        Some(ScheduleAction::Set(_) | ScheduleAction::Create(_)) => {
+            format!("set {subject} to cron {cron:?} in zone {zone:?}")
+        }
         Some(ScheduleAction::Pause(true)) => format!("pause {subject}"),
         Some(ScheduleAction::Pause(false)) => format!("resume {subject}"),
         Some(ScheduleAction::Delete(())) | None => format!("delete {subject}"),

@@ -48,7 +48,7 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
         QueueAction::DeleteExchange(()) => format!("delete {}", in_host("exchange", name, host)),
         QueueAction::Bind(it) => format!("bind {}", binding(it, "to", host)),
         QueueAction::Unbind(it) => format!("unbind {}", binding(it, "from", host)),
-        QueueAction::SetHost(settings) => format!(
+        QueueAction::SetHost(settings) | QueueAction::CreateHost(settings) => format!(
             "set vhost {}: default queue type {}, tags {}",
             quoted(host),
             quoted(&settings.default_queue_type),
@@ -58,7 +58,7 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
             let queues_count = image.topology.hosts.get(host).map_or(0, |host| host.queues.len());
             format!("delete vhost {} with {queues_count} queues", quoted(host))
         }
-        QueueAction::SetPolicy(policy) => format!(
+        QueueAction::SetPolicy(policy) | QueueAction::CreatePolicy(policy) => format!(
             "set {}: pattern {}, for {}, priority {}, definition {}",
             in_host("policy", name, host),
             quoted(&policy.pattern),

@@ -181,6 +181,7 @@ impl Queues {
                 | QueueAction::DeclareExchange(_)
                 | QueueAction::Bind(_)
                 | QueueAction::SetPolicy(_)
+                | QueueAction::CreatePolicy(_)
         );
         let is_configured = self.node.security.authority.virtual_hosts().iter().any(|it| it == host);
         let change = QueueChange {

@@ -4,7 +4,7 @@
 //! the client may not describe does not exist for it.
 
 use super::BrokerSession;
-use crate::amqp::{check_user_ids, keep_topic};
+use crate::amqp::{check_user_ids, hosts::name_in_use, keep_topic};
 use crate::api::{Acks, Error, invalid};
 use crate::audit::{audit_metadata_change, audited};
 use crate::metadata::change_metadata;
@@ -15,7 +15,7 @@ use mq_auth::Permission;
 use mq_model::access::Operation::{self, Describe, Read, Write};
 use mq_model::config::TopicConfig;
 use mq_model::controller::Request;
-use mq_model::image::{Image, Topic};
+use mq_model::image::{ActingUser, Image, Topic};
 use mq_model::schedules::{
     LastTick, SCHEDULES, ScheduleAction, ScheduleChange, ScheduleDefinition, StoredSchedule, Timing,
     check_definition,
@@ -79,6 +79,15 @@ impl ScheduleCalls<'_> {
         definition: ScheduleDefinition,
         validate_only: bool,
     ) -> Result<ScheduleSet, Error> {
+        self.store(definition, ScheduleAction::Set, validate_only).await
+    }
+
+    async fn store(
+        self,
+        definition: ScheduleDefinition,
+        action: fn(ActingUser) -> ScheduleAction,
+        validate_only: bool,
+    ) -> Result<ScheduleSet, Error> {
         let client = self.client;
         let node = client.node();
         let topic = client.count_if_error(self.check(&definition))?;
@@ -95,7 +104,7 @@ impl ScheduleCalls<'_> {
         {
             user = stored.clone();
         }
-        self.change(definition.clone(), ScheduleAction::Set(user), validate_only).await?;
+        self.change(definition.clone(), action(user), validate_only).await?;
         if !validate_only {
             client.count_if_error(keep_topic(node, &topic).await)?;
         }
@@ -107,21 +116,24 @@ impl ScheduleCalls<'_> {
         Ok(ScheduleSet { created, changed, next_ms })
     }
 
-    /// Checks that setting this definition would not replace a schedule.
+    /// Like [`ScheduleCalls::set`], but replaces no schedule.
     ///
     /// # Errors
-    /// The name is in use, or the client may not write to the topic.
-    pub async fn check_new(self, definition: &ScheduleDefinition) -> Result<(), Error> {
+    /// The name is in use, or as for [`ScheduleCalls::set`].
+    pub async fn create(
+        self,
+        definition: ScheduleDefinition,
+        validate_only: bool,
+    ) -> Result<ScheduleSet, Error> {
         let client = self.client;
         client.require_topic(Write, &definition.topic)?;
         client.count_if_error(client.catch_up().await)?;
 
         let name = &definition.name;
         if client.node().images.current().schedules.contains_key(name) {
-            let problem = format_args!("the schedule {name:?} already exists; choose another name");
-            return client.count_if_error(Err(invalid("name", problem)));
+            return client.count_if_error(Err(name_in_use("schedule", name)));
         }
-        Ok(())
+        self.store(definition, ScheduleAction::Create, validate_only).await
     }
 
     /// The first future tick of a definition that was just set. If it was only validated, an interval would begin now.

@@ -31,6 +31,7 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
     if *needs_created_host && image.topology.hosts.get(host).is_none_or(|host| host.settings.is_none()) {
         return Err(Rejection::UnknownHost { host: host.clone() });
     }
+    check_nothing_is_replaced(image, change)?;
 
     let id = image.revision.next().0;
     match action {
@@ -61,14 +62,32 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
         Some(QueueAction::Unbind(binding)) => {
             change_host(image, host, |host| host.unbind([binding.clone().into()]));
         }
-        Some(QueueAction::SetHost(settings)) => {
+        Some(QueueAction::SetHost(settings) | QueueAction::CreateHost(settings)) => {
             change_host(image, host, |host| host.settings = Some(settings.clone()));
         }
         Some(QueueAction::DeleteHost(())) => delete_host(image, host),
-        Some(QueueAction::SetPolicy(policy)) => set_policy(image, host, name, Some(policy)),
+        Some(QueueAction::SetPolicy(policy) | QueueAction::CreatePolicy(policy)) => {
+            set_policy(image, host, name, Some(policy))
+        }
         Some(QueueAction::DeletePolicy(())) => set_policy(image, host, name, None),
     }
     Ok(Reply::Done)
+}
+
+/// Refuses a creation that another has overtaken. An identical one passes, because it may be a repetition.
+fn check_nothing_is_replaced(image: &Image, change: &QueueChange) -> Result<(), Rejection> {
+    let Some(host) = image.topology.hosts.get(&change.host) else { return Ok(()) };
+    match &change.action {
+        Some(QueueAction::CreateHost(new)) if host.settings.as_ref().is_some_and(|old| old != new) => {
+            Err(Rejection::NameInUse { kind: "virtual host", name: change.host.clone() })
+        }
+        Some(QueueAction::CreatePolicy(new))
+            if host.policies.get(&change.name).is_some_and(|old| !old.is_same(new)) =>
+        {
+            Err(Rejection::NameInUse { kind: "policy", name: change.name.clone() })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn declare_queue(

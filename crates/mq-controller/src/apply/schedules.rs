@@ -17,7 +17,10 @@ pub(crate) fn change_schedule(
     // The client's permission was checked for this topic only.
     let found = image.schedules.get(&definition.name).filter(|it| it.definition.topic == definition.topic);
     match (action, found) {
-        (Some(ScheduleAction::Set(client)), _) => {
+        (Some(ScheduleAction::Create(_)), Some(old)) if old.definition != *definition => {
+            return Err(Rejection::NameInUse { kind: "schedule", name: definition.name.clone() });
+        }
+        (Some(ScheduleAction::Set(client) | ScheduleAction::Create(client)), _) => {
             let schedule = with_definition(image, definition, client, at_ms).map_err(Rejection::Schedule)?;
             store(image, schedule);
         }

@@ -1,16 +1,27 @@
 //! Checks new virtual hosts and policies. The broker that has the client checks the values in a policy's definition.
 
 use crate::Options;
+use crate::rejection::Rejection;
+use mq_model::Feature;
 use mq_model::amqp::NAME_BYTES_MAX;
 use mq_model::api::{Error, invalid};
 use mq_model::image::{HostSettings, Policy, Topology};
 use mq_model::pattern::PartialPattern;
+use mq_types::Level;
 use prost::Message;
+
+/// The commands that create a virtual host or a policy, and replace none.
+pub const CREATIONS: Feature = Feature { name: "a creation that replaces nothing", level: Level::SIXTEENTH };
 
 /// The advice for a limit that follows from the memory limit.
 pub(super) const LIMIT_ADVICE: &str = "delete some, or raise limits.memory_bytes_max if that is below 1 GiB";
 /// The description and the tags of a host together, in bytes.
 const SETTINGS_BYTES_MAX: usize = 4 << 10;
+
+/// The error for a creation that would replace something of this kind.
+pub fn name_in_use(kind: &'static str, name: &str) -> Error {
+    Rejection::NameInUse { kind, name: name.to_owned() }.into()
+}
 
 /// Checks the name and the settings of a virtual host.
 ///

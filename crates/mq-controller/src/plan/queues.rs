@@ -31,6 +31,9 @@ pub(super) fn plan_queue_change(
 ) -> Result<QueueChange, Error> {
     let size_bytes = change.encoded_len();
     let host = image.topology.hosts.get(&change.host);
+    if matches!(change.action, Some(QueueAction::CreateHost(_) | QueueAction::CreatePolicy(_))) {
+        image.require(hosts::CREATIONS)?;
+    }
     match &mut change.action {
         None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
@@ -47,11 +50,11 @@ pub(super) fn plan_queue_change(
             }
         }
         Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,
-        Some(QueueAction::SetHost(settings)) => {
+        Some(QueueAction::SetHost(settings) | QueueAction::CreateHost(settings)) => {
             hosts::check_host(&change.host, settings)?;
             hosts::check_room(&image.topology, usize::from(host.is_none()), 0, options)?;
         }
-        Some(QueueAction::SetPolicy(policy)) => {
+        Some(QueueAction::SetPolicy(policy) | QueueAction::CreatePolicy(policy)) => {
             hosts::check_policy(&change.name, policy)?;
             let is_new = host.is_none_or(|host| !host.policies.contains_key(&change.name));
             hosts::check_room(&image.topology, 0, usize::from(is_new), options)?;
@@ -77,7 +80,9 @@ fn enlarges_topology(change: &QueueChange, image: &Image) -> bool {
                 | QueueAction::DeclareExchange(_)
                 | QueueAction::Bind(_)
                 | QueueAction::SetHost(_)
+                | QueueAction::CreateHost(_)
                 | QueueAction::SetPolicy(_)
+                | QueueAction::CreatePolicy(_)
         )
     );
     if !may_grow {

@@ -11,7 +11,7 @@ pub(super) fn check_change(change: &ScheduleChange, image: &Image, options: &Opt
     image.require(SCHEDULES)?;
     match change.action {
         None => return Err(Error::Unimplemented { what: "this change of a schedule".to_owned() }),
-        Some(ScheduleAction::Set(_)) => check_definition(&change.definition)?,
+        Some(ScheduleAction::Set(_) | ScheduleAction::Create(_)) => check_definition(&change.definition)?,
         Some(_) => {}
     }
 

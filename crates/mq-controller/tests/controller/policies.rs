@@ -90,3 +90,30 @@ fn a_deleted_host_leaves_nothing_and_takes_no_late_declaration() {
     operator.ask(declare()).unwrap_err();
     assert!(operator.image().topology.hosts.is_empty());
 }
+
+#[test]
+fn a_creation_may_be_repeated_but_replaces_no_host_or_policy() {
+    let create_host = |description: &str| {
+        let settings = HostSettings { description: description.to_owned(), ..HostSettings::default() };
+        let action = Some(QueueAction::CreateHost(settings));
+        Request::ChangeQueues(QueueChange { host: "shop".to_owned(), action, ..QueueChange::default() })
+    };
+    let create_policy = |pattern: &str| {
+        let definition = Table::from_iter([("max-length", Value::I64(1))]).to_bytes();
+        let policy = Policy {
+            pattern: pattern.to_owned(),
+            apply_to: "all".to_owned(),
+            definition,
+            ..Policy::default()
+        };
+        in_shop("p", QueueAction::CreatePolicy(policy))
+    };
+    assert!(with_shop().ask(create_policy("first")).unwrap_err().contains("level 16"));
+
+    let mut operator = at_level(Level::SIXTEENTH);
+    for create in [create_host, create_policy] {
+        operator.ask(create("first")).unwrap();
+        operator.ask(create("first")).unwrap();
+        assert!(operator.ask(create("second")).unwrap_err().contains("already exists"));
+    }
+}

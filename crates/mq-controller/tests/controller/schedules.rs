@@ -156,3 +156,20 @@ fn twenty_thousand_small_schedules_fit_and_one_user_cannot_take_all_the_room() {
     let (count, refusal) = refusal_of("admin", count);
     assert!(count == 128 && refusal.contains("128 schedules take"), "{count}: {refusal}");
 }
+
+#[test]
+fn a_creation_may_be_repeated_but_replaces_no_schedule() {
+    let create = |every_ms| {
+        let user = ActingUser { name: "ada".to_owned(), ..ActingUser::default() };
+        request(ScheduleDefinition { every_ms, ..every_minute() }, ScheduleAction::Create(user))
+    };
+    let mut operator = at_level(Level::SIXTEENTH);
+    operator.ask(create(60_000)).unwrap();
+    operator.ask(create(60_000)).unwrap();
+    assert!(operator.ask(create(1_000)).unwrap_err().contains("the schedule \"s\" already exists"));
+
+    // Planned before the first creation was applied.
+    let overtaken = ScheduleDefinition { every_ms: 1_000, ..every_minute() };
+    let kept = change_later(&mut operator, overtaken, ScheduleAction::Create(ActingUser::default()));
+    assert_eq!(kept.definition, every_minute());
+}

@@ -29,11 +29,12 @@ service! {
 
 async fn set_schedule(call: &Call, request: v1::SetScheduleRequest) -> Answer<v1::SetScheduleResponse> {
     let definition = definition(request.schedule.unwrap_or_default())?;
-    if request.create_only {
-        call.broker.schedules().check_new(&definition).await.map_err(counted)?;
-    }
-
-    let set = call.broker.schedules().set(definition, request.validate_only).await;
+    let schedules = call.broker.schedules();
+    let set = if request.create_only {
+        schedules.create(definition, request.validate_only).await
+    } else {
+        schedules.set(definition, request.validate_only).await
+    };
     let ScheduleSet { created, changed, next_ms } = set.map_err(counted)?;
     Ok(v1::SetScheduleResponse { created, changed, next_time: next_ms.map(from_ms) })
 }

@@ -110,6 +110,11 @@ impl Policy {
     pub const TARGETS: [&'static str; 6] =
         ["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
 
+    /// Whether both say the same, whenever they were set.
+    pub fn is_same(&self, other: &Policy) -> bool {
+        Policy { revision: other.revision, ..self.clone() } == *other
+    }
+
     /// Whether the policy is for this kind of queue or exchange, whatever its name.
     pub fn is_for(&self, target: PolicyTarget) -> bool {
         let PolicyTarget::Queue(kind) = target else {

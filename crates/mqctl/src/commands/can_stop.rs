@@ -11,35 +11,71 @@ use crate::{
 
 /// The pause between two checks of `--wait`. Each asks all brokers about all quorums of the one that is to stop.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
+/// How the reasons begin for a quorum that does not work even with the broker. If a broker words them differently, the
+/// stop is held, which is the safe error.
+const LEADERLESS_REASONS: [&str; 2] = ["no leader ", "no majority "];
 
-/// Exits with 0 if the broker can stop, else with 10. A failed call ends the wait: a service manager also runs this
-/// after the broker has crashed, and must not be kept from starting it again.
+/// Exits with 0 if the broker can stop, else with 10. Without `hold_host`, a failed call ends the wait: a service manager
+/// also runs this after the broker has crashed, and must not be kept from starting it again.
+///
+/// `hold_host` is a name of the brokers that are meant to keep running. When all brokers are told to stop, the last two
+/// would wait for each other forever; that name then no longer resolves, and the wait runs out.
 pub(super) async fn run(
     session: &Session,
     broker: BrokerChoice,
     delay: Option<Duration>,
     wait: Option<Duration>,
+    hold_host: Option<&str>,
 ) -> anyhow::Result<Exit> {
     tokio::time::sleep(delay.unwrap_or_default()).await;
-    let (began, broker_id) = (Instant::now(), chosen_id(session, broker).await?);
-    let mut last_said = String::new();
+    let (mut began, mut last_said) = (Instant::now(), String::new());
     loop {
-        let check = StopCheck::new(broker_id, session.call(session.client.check_stop(broker_id)).await?);
+        let checked = check(session, broker).await;
+        if let (Some(host), Ok(check)) = (hold_host, &checked)
+            && is_needed(check)
+            && tokio::net::lookup_host((host, 0)).await.is_ok()
+        {
+            began = Instant::now();
+        }
         let time_left = wait.unwrap_or_default().saturating_sub(began.elapsed());
-        let Some(first) = check.blocking.first().filter(|_| !time_left.is_zero()) else {
-            if session.output.is_json() || !(session.quiet && check.can_stop) {
-                session.output.print(&check, |_| text(&check))?;
-            }
-            return Ok(if check.can_stop { Exit::Ok } else { Exit::Unhealthy });
+        let waiting = match checked {
+            Ok(check) => match check.blocking.first().filter(|_| !time_left.is_zero()) {
+                Some(first) => {
+                    let count = counted(check.blocking_count, "quorum");
+                    format!("waiting for {count}; {}: {}", first.subject, first.reason)
+                }
+                None => return report(session, &check),
+            },
+            Err(error) if hold_host.is_none() || time_left.is_zero() => return Err(error),
+            Err(error) => format!("waiting for a check to succeed; {error}"),
         };
-        let count = counted(check.blocking_count, "quorum");
-        let waiting = format!("waiting for {count}; {}: {}", first.subject, first.reason);
         if waiting != last_said {
             session.say(&waiting);
             last_said = waiting;
         }
         tokio::time::sleep(CHECK_PAUSE.min(time_left)).await;
     }
+}
+
+async fn check(session: &Session, broker: BrokerChoice) -> anyhow::Result<StopCheck> {
+    let broker_id = chosen_id(session, broker).await?;
+    Ok(StopCheck::new(broker_id, session.call(session.client.check_stop(broker_id)).await?))
+}
+
+/// Whether the stop would end a quorum that works now. Quorums beyond the end of the list are taken to work if the
+/// controller does.
+fn is_needed(check: &StopCheck) -> bool {
+    let works = |reason: &str| !LEADERLESS_REASONS.iter().any(|beginning| reason.starts_with(beginning));
+    let has_unnamed = i64::from(check.blocking_count) > check.blocking.len() as i64;
+    check.blocking.iter().any(|quorum| works(&quorum.reason))
+        || has_unnamed && check.blocking.iter().all(|quorum| quorum.subject != "controller")
+}
+
+fn report(session: &Session, check: &StopCheck) -> anyhow::Result<Exit> {
+    if session.output.is_json() || !(session.quiet && check.can_stop) {
+        session.output.print(check, |_| text(check))?;
+    }
+    Ok(if check.can_stop { Exit::Ok } else { Exit::Unhealthy })
 }
 
 fn text(check: &StopCheck) -> String {

@@ -230,8 +230,8 @@ async fn cluster(session: &Session, command: Cluster) -> anyhow::Result<Exit> {
         Cluster::Brokers(_) => cluster::brokers(session).await?,
         Cluster::Disks(args) => disks::run(session, args).await?,
         Cluster::Health { watch, .. } => return cluster::health(session, watch).await,
-        Cluster::CanStop { broker, delay, wait, .. } => {
-            return can_stop::run(session, broker, delay, wait).await;
+        Cluster::CanStop { broker, delay, wait, hold_while_resolves, .. } => {
+            return can_stop::run(session, broker, delay, wait, hold_while_resolves.as_deref()).await;
         }
         Cluster::Drain(args) => cluster_change::drain(session, args).await?,
         Cluster::Undrain(args) => cluster_change::undrain(session, args).await?,

@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::status::Answer;
 use futures::FutureExt;
 use mq_broker::amqp::{PolicyTarget, QueueType, stored};
-use mq_broker::api::{Error, invalid};
+use mq_broker::api::Error;
 use mq_broker::image::{HostSettings, Policy};
 use mq_exchanges::{Exchanges, Inspector, VirtualHost};
 use mq_management::{parse_table, table_text};
@@ -44,21 +44,11 @@ pub(super) async fn set_virtual_host(
     }
     let host = open(call, &name)?;
     host.administration().authorize_administrator()?;
-    if request.create_only {
-        host.catch_up().await?;
-    }
-    let created = !host.exists();
-    if request.create_only && !created {
-        return Err(name_in_use("virtual host", &name).into());
-    }
+    let created = request.create_only || !host.exists();
 
     let settings = HostSettings { description, tags, default_queue_type };
-    host.administration().set_host(settings, request.validate_only).await?;
+    host.administration().create_only(request.create_only).set_host(settings, request.validate_only).await?;
     Ok(v1::SetVirtualHostResponse { created })
-}
-
-fn name_in_use(kind: &str, name: &str) -> Error {
-    invalid("name", format_args!("the {kind} {name:?} already exists; choose another name"))
 }
 
 pub(super) async fn delete_virtual_host(
@@ -101,13 +91,8 @@ pub(super) async fn set_policy(call: &Call, request: v1::SetPolicyRequest) -> An
     let given = request.policy.unwrap_or_default();
     let host = open(call, host_or_default(&given.virtual_host))?;
     host.administration().authorize_policy_maker()?;
-    if request.create_only {
-        host.catch_up().await?;
-    }
-    let created = Inspector::new(&call.broker).policies(host.name()).all(|(name, _)| name != given.name);
-    if request.create_only && !created {
-        return Err(name_in_use("policy", &given.name).into());
-    }
+    let created = request.create_only
+        || Inspector::new(&call.broker).policies(host.name()).all(|(name, _)| name != given.name);
 
     let policy = Policy {
         pattern: given.pattern,
@@ -117,13 +102,14 @@ pub(super) async fn set_policy(call: &Call, request: v1::SetPolicyRequest) -> An
         revision: 0,
     };
 
+    let administration = host.administration().create_only(request.create_only);
     // Only a valid policy can be matched against the queues.
-    host.administration().set_policy(&given.name, policy.clone(), true).await?;
+    administration.set_policy(&given.name, policy.clone(), true).await?;
     let deletions = call.broker.deletions().of_policy(host.name(), &given.name, Some(&policy)).boxed().await;
     let deletions = deletions?.confirm(request.allow_deletions || request.validate_only)?;
 
     if !request.validate_only {
-        host.administration().set_policy(&given.name, policy.clone(), false).await?;
+        administration.set_policy(&given.name, policy.clone(), false).await?;
     }
     let queue_count = count_followers(&Inspector::new(&call.broker), host.name(), &given.name, policy);
     Ok(v1::SetPolicyResponse { queue_count, deletions, created })
