@@ -86,8 +86,8 @@ fn plan_request(
         Request::Placed { request, placement } => {
             plan_partitions(image, view, options, *request, Some(placement))?
         }
-        Request::AlterTopicConfigs { name, set, unset, .. } => {
-            plan_alter_configs(image, options, &name, set, unset)?
+        Request::AlterTopicConfigs { name, topic_id, set, unset, .. } => {
+            plan_alter_configs(image, options, &name, topic_id, set, unset)?
         }
         Request::DeleteTopic { name, topic_id, purge, .. } => {
             plan_delete_topic(image, &name, topic_id, purge)?
@@ -282,10 +282,11 @@ fn plan_alter_configs(
     image: &Image,
     options: &Options,
     name: &str,
+    topic_id: Option<TopicId>,
     set: BTreeMap<String, String>,
     unset: Vec<String>,
 ) -> Result<Plan, api::Error> {
-    let topic = live_topic(image, "name", name, None)?;
+    let topic = live_topic(image, "name", name, topic_id)?;
     check_configs(image, options, "set", &set, topic.partitions.len())?;
     let factors = topic.partitions.iter().map(|partition| partition.replication_factor);
     factors

@@ -106,8 +106,13 @@ async fn publish_mebibytes(client: &mut Client, count: usize) {
 async fn what_is_too_large_is_refused_before_anything_is_committed() {
     let (running, mut client) = filled(0, &[]).await;
     let set = [("max.message.bytes".to_owned(), "1000000".to_owned())].into();
-    let limit =
-        Request::AlterTopicConfigs { name: "q".to_owned(), set, unset: Vec::new(), validate_only: false };
+    let limit = Request::AlterTopicConfigs {
+        name: "q".to_owned(),
+        topic_id: None,
+        set,
+        unset: Vec::new(),
+        validate_only: false,
+    };
     running.local().change_metadata(limit).await.unwrap();
     client.ok(&Method::TxSelect).await;
     client.publish("q", "small");

@@ -88,6 +88,7 @@ fn changes_of_topics_name_the_topic_and_their_arguments() {
     check(
         &Request::AlterTopicConfigs {
             name: name(),
+            topic_id: None,
             set: set("a", "1"),
             unset: vec!["b".into()],
             validate_only,

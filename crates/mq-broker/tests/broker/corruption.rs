@@ -235,6 +235,7 @@ async fn a_lost_controller_is_reported_and_its_topics_are_served() {
     create(&broker, "orders", 1).await;
     let alter = Request::AlterTopicConfigs {
         name: "orders".to_owned(),
+        topic_id: None,
         set: [("retention.ms".to_owned(), "123456789".to_owned())].into(),
         unset: Vec::new(),
         validate_only: false,

@@ -104,7 +104,7 @@ fn create_with(
 fn alter(name: &str, set: &[(&str, &str)], unset: &[&str], validate_only: bool) -> Request {
     let set = configs(set);
     let unset = unset.iter().map(|key| (*key).to_owned()).collect();
-    Request::AlterTopicConfigs { name: name.to_owned(), set, unset, validate_only }
+    Request::AlterTopicConfigs { name: name.to_owned(), topic_id: None, set, unset, validate_only }
 }
 
 fn add(name: &str, topic_id: Option<TopicId>, partition_count: u32) -> Request {

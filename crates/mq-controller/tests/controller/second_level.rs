@@ -23,7 +23,7 @@ fn raise(operator: &mut Operator) {
 
 fn set(key: &str, value: &str) -> Request {
     let (name, set) = ("a".to_owned(), configs(&[(key, value)]));
-    Request::AlterTopicConfigs { name, set, unset: Vec::new(), validate_only: false }
+    Request::AlterTopicConfigs { name, topic_id: None, set, unset: Vec::new(), validate_only: false }
 }
 
 fn of_broker(broker: Option<u32>, value: &str) -> BrokerConfigs {
@@ -116,4 +116,22 @@ fn the_configs_of_brokers_keep_their_bytes() {
         image.encode(),
         [&Image::default().encode()[..], b"\x9a\x01\x08\x12\x06\x0a\x01k\x12\x01v"].concat()
     );
+}
+
+#[test]
+fn configs_are_altered_only_in_the_topic_with_the_given_id() {
+    let mut operator = crate::shares::at_level(mq_types::Level::SIXTEENTH);
+    let mut alter = |topic_id| {
+        let set = [("retention.ms".to_owned(), "60000".to_owned())].into();
+        operator.ask(Request::AlterTopicConfigs {
+            name: "a".to_owned(),
+            topic_id,
+            set,
+            unset: Vec::new(),
+            validate_only: false,
+        })
+    };
+    let other = mq_types::TopicId([0xee; 16]);
+    assert!(alter(Some(other)).unwrap_err().contains(&other.to_string()));
+    alter(None).unwrap();
 }

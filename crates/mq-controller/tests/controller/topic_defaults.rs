@@ -29,7 +29,15 @@ fn a_default_holds_for_each_topic_that_does_not_set_the_config() {
     let mut operator = at_level(Level::EIGHTH);
     let set = configs(&[("max.message.bytes", "5000")]);
     let name = "a".to_owned();
-    operator.ask(Request::AlterTopicConfigs { name, set, unset: Vec::new(), validate_only: false }).unwrap();
+    operator
+        .ask(Request::AlterTopicConfigs {
+            name,
+            topic_id: None,
+            set,
+            unset: Vec::new(),
+            validate_only: false,
+        })
+        .unwrap();
     operator.ask(set_on(None, &[("log.retention.ms", "-1"), ("message.max.bytes", "9000")])).unwrap();
     let (name, configs_of_b) = ("b".to_owned(), configs(&[]));
     let create = Request::CreateTopic {

@@ -58,6 +58,7 @@ fn set_window(window_ms: u64) -> controller::Request {
     let set = BTreeMap::from([("idempotency.window.ms".to_owned(), window_ms.to_string())]);
     controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
+        topic_id: None,
         set,
         unset: Vec::new(),
         validate_only: false,

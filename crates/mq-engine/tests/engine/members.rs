@@ -264,8 +264,13 @@ fn a_broker_that_lacks_trimmed_commands_is_sent_the_image() {
     for n in 0..60 {
         let set = BTreeMap::from([("retention.ms".to_owned(), format!("{}", 1_000_000 + n))]);
         let name = "a".to_owned();
-        let alter =
-            controller::Request::AlterTopicConfigs { name, set, unset: Vec::new(), validate_only: false };
+        let alter = controller::Request::AlterTopicConfigs {
+            name,
+            topic_id: None,
+            set,
+            unset: Vec::new(),
+            validate_only: false,
+        };
         assert!(cluster.control(&alter).is_ok());
     }
     cluster.cut.clear();

@@ -242,6 +242,7 @@ fn a_changed_segment_size_reaches_the_log() {
     assert_eq!(broker.stored(quorum).segment_size_bytes_max, 65_536);
     let altered = broker.control(mq_model::controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
+        topic_id: None,
         set: [("segment.bytes".to_owned(), "131072".to_owned())].into(),
         unset: Vec::new(),
         validate_only: false,
@@ -261,6 +262,7 @@ fn a_changed_segment_size_reaches_the_log() {
     );
     let altered = broker.control(mq_model::controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
+        topic_id: None,
         set: Default::default(),
         unset: vec!["segment.bytes".to_owned()],
         validate_only: false,

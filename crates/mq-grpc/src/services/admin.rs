@@ -189,7 +189,7 @@ async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<
         counting.of_topic(&name, &set, &unset).boxed()
     };
     let deletions = deletions.await.map_err(counted)?;
-    // Counting may take seconds, so the id is checked after it.
+    // The counts must be those of this topic. The controller checks the id again.
     if id.is_some() {
         call.broker.resolve(&TopicPartition { topic: name.clone(), topic_id: id, partition: 0 })?;
     }
@@ -200,7 +200,7 @@ async fn alter_configs(call: &Call, request: v1::AlterConfigsRequest) -> Answer<
         let calls = call.broker.configs_to_alter();
         defaults(calls.change_topic_defaults(set, unset, validate_only).await.map_err(counted)?)
     } else {
-        let alter = MetadataRequest::AlterTopicConfigs { name, set, unset, validate_only };
+        let alter = MetadataRequest::AlterTopicConfigs { name, topic_id: id, set, unset, validate_only };
         let topic: Arc<Topic> = change(call, alter).await?;
         configs(&call.broker, &topic)
     };

@@ -120,9 +120,12 @@ pub(super) async fn alter(
         unset.extend(std::mem::take(&mut kept).into_keys().filter(|key| !set.contains_key(key)));
     }
     check_compaction_lags(&set, &kept)?;
-    change(call, Request::AlterTopicConfigs { name: topic?.name.clone(), set, unset, validate_only })
-        .await
-        .map(drop)
+    change(
+        call,
+        Request::AlterTopicConfigs { name: topic?.name.clone(), topic_id: None, set, unset, validate_only },
+    )
+    .await
+    .map(drop)
 }
 
 fn invalid(problem: impl std::fmt::Display) -> Refusal {

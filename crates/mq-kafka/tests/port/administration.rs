@@ -152,8 +152,13 @@ async fn partitions_are_added_to_a_compacted_topic_but_not_under_a_queue_with_ke
     let session = running.local();
     let mut client = running.connect().await;
     let set = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
-    let compact =
-        Request::AlterTopicConfigs { name: "t".to_owned(), set, unset: Vec::new(), validate_only: false };
+    let compact = Request::AlterTopicConfigs {
+        name: "t".to_owned(),
+        topic_id: None,
+        set,
+        unset: Vec::new(),
+        validate_only: false,
+    };
     session.change_metadata(compact).await.unwrap();
 
     let mut builder = BatchBuilder::new();

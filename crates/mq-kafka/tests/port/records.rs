@@ -329,6 +329,7 @@ async fn a_compacted_topic_names_the_records_that_lack_a_key() {
     let set = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let alter = mq_broker::controller::Request::AlterTopicConfigs {
         name: "orders".to_owned(),
+        topic_id: None,
         set,
         unset: Vec::new(),
         validate_only: false,

@@ -33,6 +33,8 @@ pub enum Request {
     AlterTopicConfigs {
         /// The topic's name.
         name: String,
+        /// If given, the topic must have this id.
+        topic_id: Option<TopicId>,
         /// Configs to set.
         set: BTreeMap<String, String>,
         /// Configs to return to their default.

@@ -39,9 +39,13 @@ impl Request {
                     ..of(Kind::CreateTopic)
                 }
             }
-            Request::AlterTopicConfigs { name, set, unset, .. } => {
-                RequestWire { name, configs: set, unset, ..of(Kind::AlterTopicConfigs) }
-            }
+            Request::AlterTopicConfigs { name, topic_id, set, unset, .. } => RequestWire {
+                name,
+                topic_id: topic_id.and_then(id),
+                configs: set,
+                unset,
+                ..of(Kind::AlterTopicConfigs)
+            },
             Request::AddPartitions { name, topic_id, partition_count, .. } => {
                 let (topic_id, partition_count) = (topic_id.and_then(id), Some(partition_count));
                 RequestWire { name, topic_id, partition_count, ..of(Kind::AddPartitions) }
@@ -125,7 +129,7 @@ impl Request {
                 validate_only,
             },
             Kind::AlterTopicConfigs => {
-                Request::AlterTopicConfigs { name, set: configs, unset: wire.unset, validate_only }
+                Request::AlterTopicConfigs { name, topic_id, set: configs, unset: wire.unset, validate_only }
             }
             Kind::AddPartitions => {
                 let partition_count = partition_count.unwrap_or_default();

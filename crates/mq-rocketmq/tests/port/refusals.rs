@@ -10,8 +10,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 async fn a_request_with_a_bad_message_stores_none_of_its_messages() {
     let (server, client) = start().await;
     let set = [("retention.ms".to_owned(), "604800000".to_owned())].into();
-    let limit =
-        Request::AlterTopicConfigs { name: "t".to_owned(), set, unset: Vec::new(), validate_only: false };
+    let limit = Request::AlterTopicConfigs {
+        name: "t".to_owned(),
+        topic_id: None,
+        set,
+        unset: Vec::new(),
+        validate_only: false,
+    };
     server.local().change_metadata(limit).await.unwrap();
     let good = || client.message("good", Default::default());
     let with = |system| client.message("bad", system);

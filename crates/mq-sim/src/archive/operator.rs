@@ -117,6 +117,7 @@ impl World {
             let name = (*self.random.pick(&names)).clone();
             self.tell_controller(Request::AlterTopicConfigs {
                 name,
+                topic_id: None,
                 set,
                 unset: Vec::new(),
                 validate_only: false,

@@ -218,7 +218,7 @@ impl Clients {
             let quorums: Vec<QuorumId> = of_topic.map(|(quorum, _)| *quorum).collect();
             quorums.into_iter().for_each(|quorum| self.metadata.policy(quorum, true, io.context));
         }
-        let request = Request::AlterTopicConfigs { name, set, unset, validate_only: false };
+        let request = Request::AlterTopicConfigs { name, topic_id: None, set, unset, validate_only: false };
         self.send_admin(AdminAction::Other, request, io);
     }
 

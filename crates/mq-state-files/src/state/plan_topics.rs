@@ -225,7 +225,13 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
     let configs = resulting(plan, &subject, existing.configs.clone(), stated);
     if configs != existing.configs {
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
-        let request = Request::AlterTopicConfigs { name: name.clone(), set, unset, validate_only: false };
+        let request = Request::AlterTopicConfigs {
+            name: name.clone(),
+            topic_id: None,
+            set,
+            unset,
+            validate_only: false,
+        };
         plan.add(place, StateAction::Topic(request), changes);
     }
 }

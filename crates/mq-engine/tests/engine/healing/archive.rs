@@ -64,6 +64,7 @@ impl Scene {
         ];
         let request = controller::Request::AlterTopicConfigs {
             name: "a".to_owned(),
+            topic_id: None,
             set: set.into(),
             unset: Vec::new(),
             validate_only: false,

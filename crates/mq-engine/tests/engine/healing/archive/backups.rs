@@ -200,6 +200,7 @@ fn a_topic_that_turns_tiered_is_backed_up_at_once_and_evicts_only_for_replacemen
     scene.cluster.pass(PASS_MS);
     let request = controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
+        topic_id: None,
         set: [("cleanup.policy".to_owned(), "delete".to_owned())].into(),
         unset: Vec::new(),
         validate_only: false,
