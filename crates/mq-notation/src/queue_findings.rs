@@ -4,10 +4,6 @@
 use mq_proto::v1::{DescribeQueueResponse, HealthFinding, QueuePartition, Severity};
 use mq_types::FindingCode;
 
-/// How a leader begins an obstacle that is only the queue's own pause or rate limit (`leader/obstacles` in `mq-queues`). Such a
-/// queue is healthy.
-const AS_CONFIGURED: &str = "as configured, ";
-
 /// Why a queue delivers nothing, and which records it has lost or given up.
 pub fn of_queue(described: &DescribeQueueResponse) -> Vec<HealthFinding> {
     let topic = described.queue.as_ref().map_or("", |queue| &queue.topic);
@@ -36,7 +32,8 @@ fn of_partition(topic: &str, of: &QueuePartition) -> impl Iterator<Item = Health
             0 => obstacle.clone(),
             count => format!("{} not delivered: {obstacle}", counted(count, "ready record")),
         };
-        let severity = if obstacle.starts_with(AS_CONFIGURED) { Severity::Info } else { Severity::Warning };
+        let severity =
+            if obstacle.starts_with(FindingCode::AS_CONFIGURED) { Severity::Info } else { Severity::Warning };
         finding(severity, FindingCode::NotDelivered, message, of.oldest_appended_at)
     });
     let dead = (of.dead_count > 0).then(|| {

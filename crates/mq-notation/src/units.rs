@@ -50,6 +50,19 @@ pub fn ms_from_now(delay: Duration) -> i64 {
     i64::try_from(delay.as_millis()).unwrap_or(i64::MAX).saturating_add(Timestamp::now().as_millisecond())
 }
 
+/// Parses a time, or with a minus sign the time that long ago, to ms since the Unix epoch. Either may begin with `@`.
+///
+/// # Errors
+/// The text is neither.
+pub fn past_ms(text: &str) -> Result<i64, &'static str> {
+    let text = text.trim_start_matches('@');
+    let time_ms = match text.strip_prefix('-') {
+        Some(ago) => duration_ms(ago).map(|ms| Timestamp::now().as_millisecond() - ms),
+        None => parse_ms(text),
+    };
+    time_ms.ok_or("expected a time such as @-1h or @2026-03-01T12:00:00")
+}
+
 /// Parses the time at which a record is due to ms since the Unix epoch. 0 means at once.
 ///
 /// # Errors

@@ -53,8 +53,8 @@ mod woken;
 
 use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
+use crate::job_table::NO_QUEUE;
 use crate::listing::{Listing, QueueOfTopic};
-use crate::state::jobs::NO_QUEUE;
 use conditions::change_if;
 use context::{Output, PartitionTurn, TurnContext};
 use deferred_locks::DeferredLocks;

@@ -273,3 +273,8 @@ codes! {
     /// is an error if the in-sync replicas are not a majority.
     UnderReplicated = "UNDER_REPLICATED";
 }
+
+impl FindingCode {
+    /// Begins the obstacle of a queue that only its own pause or limits hold up. Such a queue is healthy.
+    pub const AS_CONFIGURED: &str = "as configured, ";
+}

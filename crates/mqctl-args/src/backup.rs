@@ -3,11 +3,10 @@
 use super::access::Change;
 use crate::examples::backup::{CLAIM, CREATE, ENABLE, GAPS, LIST, REPLACE, RESTORE, VERIFY};
 use crate::output::OutputArgs;
-use crate::units::duration_ms;
+use crate::units::{duration_ms, past_ms};
 use clap::{Args, Subcommand, ValueHint};
 use mq_client::v1;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Backups.
 #[derive(Debug, Subcommand)]
@@ -135,7 +134,7 @@ pub struct Which {
     /// The backup's name or number [default: the newest]
     pub backup: Option<String>,
     /// The newest backup up to this time: @-1h, or @2026-03-01T12:00:00
-    #[arg(long, value_name = "TIME", value_parser = time_ms, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", value_parser = past_ms, allow_hyphen_values = true)]
     pub at: Option<i64>,
     /// The archive to use, if the store holds archives of several clusters
     #[arg(long, value_name = "ID")]
@@ -161,16 +160,6 @@ pub struct DirectStore {
 
 fn positive_ms(text: &str) -> Result<i64, &'static str> {
     duration_ms(text).filter(|ms| *ms > 0).ok_or("expected a time such as 30s, 5m or 7d")
-}
-
-fn time_ms(text: &str) -> Result<i64, &'static str> {
-    let (text, now) =
-        (text.trim_start_matches('@'), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-    let time_ms = match text.strip_prefix('-') {
-        Some(ago) => duration_ms(ago).map(|ms| now.as_millis() as i64 - ms),
-        None => mq_notation::time::parse_ms(text),
-    };
-    time_ms.ok_or("expected a time such as @-1h or @2026-03-01T12:00:00")
 }
 
 impl From<Which> for v1::BackupSelector {

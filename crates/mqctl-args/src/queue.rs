@@ -6,6 +6,7 @@ use crate::examples::queue as examples;
 use crate::exchange::{QueueDeclare, QueueUndeclare};
 use crate::key_values::config;
 use crate::output::OutputArgs;
+use crate::units::past_ms;
 
 /// Queues.
 #[derive(Debug, Subcommand)]
@@ -120,13 +121,9 @@ pub struct IfVersions {
 /// The time up to which a command applies.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct AsOf {
-    /// Skip records that were locked or have died after this time, e.g. 2027-01-09T15:00:00Z
-    #[arg(long = "as-of", value_name = "TIME", value_parser = time_ms)]
+    /// Skip records that were locked or have died after this time, e.g. -1h or 2027-01-09T15:00:00Z
+    #[arg(long = "as-of", value_name = "TIME", value_parser = past_ms, allow_hyphen_values = true)]
     pub time_ms: Option<i64>,
-}
-
-fn time_ms(text: &str) -> Result<i64, &'static str> {
-    mq_notation::time::parse_ms(text).ok_or("expected a time such as 2027-01-09T15:00:00Z")
 }
 
 /// `queue peek`.

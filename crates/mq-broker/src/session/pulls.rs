@@ -168,6 +168,7 @@ impl<'call> QueueCalls<'call> {
         let mut throttled = Vec::new();
         let mut failures = Vec::new();
         let mut passed_queues = Vec::new();
+        let label = holder_label(self.client_name, self.client.session());
         let client =
             if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
         for &of in from {
@@ -179,9 +180,12 @@ impl<'call> QueueCalls<'call> {
             }
 
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
-            let label = holder_label(self.client_name, self.client.session());
-            let pull =
-                Pull { label, is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
+            let pull = Pull {
+                label: label.clone(),
+                is_whole_batch,
+                keeps_locks: self.keeps_locks,
+                ..credit.pull(0, lock_ms)
+            };
             match client.queues().pull_for(of, pull).await {
                 Ok(pulled) if pulled.deliveries.first().is_some_and(|first| first.is_isolated) => {
                     if all.is_empty() {

@@ -2,10 +2,10 @@
 
 use crate::backlog::QueueBacklog;
 use crate::command::CommandsBuilder;
+use crate::job_table::NO_QUEUE;
 use crate::listing::Listing;
 use crate::scan::Scan;
 use crate::state::QueueState;
-use crate::state::jobs::NO_QUEUE;
 use mq_model::Now;
 use mq_model::api::{self, RequestId};
 use mq_model::image::Image;

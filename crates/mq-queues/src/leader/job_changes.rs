@@ -7,7 +7,7 @@ use super::context::TurnContext;
 use super::job_status::{candidates, is_forbidden};
 use super::taken::TakenRecord;
 use crate::QueueState;
-use crate::state::jobs::NO_QUEUE;
+use crate::job_table::NO_QUEUE;
 use mq_model::api::Error;
 use mq_model::queues::{Change, JobChange, JobRef, NewJobs, QueueCommands};
 use mq_types::{Index, Offset};

@@ -3,8 +3,7 @@
 use super::context::TurnContext;
 use super::queue::{OpenQueues, Queue};
 use crate::QueueState;
-use crate::job_table::JobOutcome;
-use crate::state::jobs::NO_QUEUE;
+use crate::job_table::{JobOutcome, NO_QUEUE};
 use mq_model::api::Error;
 use mq_model::queues::{Ending, JobRef, JobState, JobStatus, Progress};
 use mq_types::{Offset, planted};

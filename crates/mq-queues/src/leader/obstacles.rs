@@ -9,9 +9,6 @@ use mq_types::Offset;
 const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
     raise limits.queue_state_bytes_max";
 
-/// Begins a description whose only obstacle is the queue's own flow control. `mq_notation::queue_findings` raises no warning for it.
-const AS_CONFIGURED: &str = "as configured, ";
-
 /// Why ready records are kept from consumers.
 enum Obstacle {
     /// A pause or a limit of the queue's flow control. That is no matter of health.
@@ -61,7 +58,9 @@ pub(super) fn for_description(queue: &mut Queue, context: &TurnContext<'_>) -> O
     let has_no_other = isolating.is_none() && detached.is_none() && orphaned.is_none();
 
     let ready = match withholding(queue, context) {
-        Some(Obstacle::FlowControl(limit)) if has_no_other => Some(format!("{AS_CONFIGURED}{limit}")),
+        Some(Obstacle::FlowControl(limit)) if has_no_other => {
+            Some(format!("{}{limit}", mq_types::FindingCode::AS_CONFIGURED))
+        }
         Some(Obstacle::FlowControl(obstacle) | Obstacle::Other(obstacle)) => Some(obstacle),
         None => lack_of_room(queue, context).map(str::to_owned),
     };

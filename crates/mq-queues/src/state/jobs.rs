@@ -5,8 +5,7 @@
 
 use super::{QueueState, Transitions};
 use crate::backlog::{ALL, Transition};
-pub(crate) use crate::job_table::NO_QUEUE;
-use crate::job_table::{Job, JobOutcome};
+use crate::job_table::{Job, JobOutcome, NO_QUEUE};
 use mq_model::queues::{
     Change, Deferral, Ending, JobName, JobState, NewJob, NewJobs, ReplacedJobs, RunningJob, Status, StoredJob,
 };
