@@ -28,30 +28,25 @@ impl Request {
         let of = |kind: Kind| RequestWire { kind: kind.into(), validate_only, ..RequestWire::default() };
         let id = |topic_id: TopicId| Some(topic_id.0.to_vec());
         let of_broker = |kind: Kind, broker: BrokerId| RequestWire { broker: broker.0, ..of(kind) };
+        let of_topic = |kind: Kind, name: String, topic_id: Option<TopicId>| RequestWire {
+            name,
+            topic_id: topic_id.and_then(id),
+            ..of(kind)
+        };
         match self.clone() {
             Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
-                RequestWire {
-                    name,
-                    topic_id: id(topic_id),
-                    partition_count,
-                    replication_factor,
-                    configs,
-                    ..of(Kind::CreateTopic)
-                }
+                let topic = of_topic(Kind::CreateTopic, name, Some(topic_id));
+                RequestWire { partition_count, replication_factor, configs, ..topic }
             }
-            Request::AlterTopicConfigs { name, topic_id, set, unset, .. } => RequestWire {
-                name,
-                topic_id: topic_id.and_then(id),
-                configs: set,
-                unset,
-                ..of(Kind::AlterTopicConfigs)
-            },
+            Request::AlterTopicConfigs { name, topic_id, set, unset, .. } => {
+                RequestWire { configs: set, unset, ..of_topic(Kind::AlterTopicConfigs, name, topic_id) }
+            }
             Request::AddPartitions { name, topic_id, partition_count, .. } => {
-                let (topic_id, partition_count) = (topic_id.and_then(id), Some(partition_count));
-                RequestWire { name, topic_id, partition_count, ..of(Kind::AddPartitions) }
+                let partition_count = Some(partition_count);
+                RequestWire { partition_count, ..of_topic(Kind::AddPartitions, name, topic_id) }
             }
             Request::DeleteTopic { name, topic_id, purge, .. } => {
-                RequestWire { name, topic_id: topic_id.and_then(id), purge, ..of(Kind::DeleteTopic) }
+                RequestWire { purge, ..of_topic(Kind::DeleteTopic, name, topic_id) }
             }
             Request::ReassignPartition { topic, partition, brokers, .. } => {
                 let brokers = brokers_to_wire(&brokers);
