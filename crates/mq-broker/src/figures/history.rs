@@ -16,6 +16,7 @@ use crate::figures::metrics::queues::led_queues;
 use crate::figures::queue_rates::QueueRates;
 use crate::figures::totals;
 use mq_model::Feature;
+use mq_model::image::{Image, Topic};
 use mq_node::{Node, wall_ms};
 use mq_peer::wire::{call, response};
 use mq_types::{Level, TopicId};
@@ -29,9 +30,9 @@ use tokio::task::spawn_blocking;
 pub const SERIES_PER_CALL_MAX: usize = 100;
 /// A broker that is killed loses the samples of at most this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(600);
-/// An unknown lag makes the cluster's sample infinite. Unlike NaN, which is no part at all, infinity survives every sum and
+/// An unknown lag or count makes a sample infinite. Unlike NaN, which is no part at all, infinity survives every sum and
 /// maximum. An older broker would pass it on to its clients.
-const UNKNOWN_LAGS: Feature = Feature { name: "gaps for unknown lag", level: Level::SIXTEENTH };
+const UNKNOWN_PARTS: Feature = Feature { name: "gaps for unknown figures", level: Level::SIXTEENTH };
 
 /// One broker's samples.
 pub(crate) struct History {
@@ -167,7 +168,7 @@ impl History {
             add(Metric::LagSeconds, None, &group, lag.ms.map_or(f64::NAN, |ms| ms as f64 / 1e3));
             add(Metric::LagRecords, None, &group, lag.records.map_or(f64::NAN, |count| count as f64));
         }
-        if self.measured.groups.has_unknown_lag() && image.has(UNKNOWN_LAGS) {
+        if self.measured.groups.has_unknown_lag() && image.has(UNKNOWN_PARTS) {
             add(Metric::LagSeconds, None, "", f64::INFINITY);
             add(Metric::LagRecords, None, "", f64::INFINITY);
         }
@@ -183,6 +184,20 @@ impl History {
                 add(metric, topic, queue.group, rate);
             }
         }
+        for topic in self.topics_with_unled_queues(&image).filter(|_| image.has(UNKNOWN_PARTS)) {
+            for group in topic.queues.keys() {
+                add(Metric::ReadyRecords, Some(topic.id), group, f64::INFINITY);
+                add(Metric::DeadRecords, Some(topic.id), group, f64::INFINITY);
+            }
+        }
         sample
+    }
+
+    /// The topics with queues that no broker counts in full, because a replica on this one knows of no leader.
+    fn topics_with_unled_queues<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a Arc<Topic>> {
+        let is_unled = |quorum| self.node.views.with_view(quorum, |view| view.leader.is_none()) == Some(true);
+        let topics = image.names.values().map(|id| &image.topics[id]);
+        let counted = topics.filter(|topic| !topic.queues.is_empty() && !image.is_exclusive(topic));
+        counted.filter(move |topic| topic.partitions.iter().any(|partition| is_unled(partition.quorum)))
     }
 }

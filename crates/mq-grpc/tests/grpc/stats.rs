@@ -89,6 +89,37 @@ async fn the_parts_of_three_brokers_are_summed_and_without_one_the_sums_are_unkn
 }
 
 #[tokio::test]
+async fn a_partition_without_a_leader_leaves_a_gap_in_the_counts_of_its_queue() {
+    let mut cluster = start_three().await;
+    let (last, asked) = (cluster.remove(2), &cluster[0]);
+    let in_pairs = v1::CreateTopicRequest {
+        topic: "t".into(),
+        partition_count: 3,
+        replication_factor: 2,
+        ..Default::default()
+    };
+    asked.admin().create_topic(in_pairs).await.unwrap();
+    for partition in 0..3 {
+        asked.append("t", partition, &["a", "b"]).await;
+    }
+    asked.local().queues().open("t", "g", mq_broker::QueueDefaults::Native).await.unwrap();
+    let ready = async |subject| history(asked, "", Metric::ReadyRecords, subject, 0).await;
+    until(async || ready(("", "")).await.contains(&6.0)).await;
+
+    last.stop().await;
+    // Only a sample that was taken is a gap: the other metrics have a value for the same time.
+    let newest = async |metric, subject| history(asked, "", metric, subject, 0).await[119];
+    for subject in [("", ""), ("t", "g")] {
+        until(async || {
+            newest(Metric::ReadyRecords, subject).await.is_nan()
+                && !newest(Metric::BytesIn, ("", "")).await.is_nan()
+        })
+        .await;
+    }
+    futures::future::join_all(cluster.into_iter().map(Connected::stop)).await;
+}
+
+#[tokio::test]
 async fn totals_are_of_all_pages_and_only_of_what_the_user_may_describe() {
     let running = start().await;
     for (topic, count) in [("eu-a", 1), ("eu-b", 3), ("eu-c", 2), ("secret", 9)] {
