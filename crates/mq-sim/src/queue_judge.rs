@@ -62,7 +62,9 @@ use mq_log::{MemDisk, Reader};
 use mq_model::Now;
 use mq_model::api::{self, Outcome, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{ConsumerId, Operation, Pull, Pulled, Reply, Role, Selection, Verdict};
+use mq_model::queues::{
+    ConditionalAction, ConsumerId, Offsets, Operation, Pull, Pulled, Reply, Role, Selection, Verdict,
+};
 use mq_types::{BrokerId, QuorumId};
 pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
@@ -238,6 +240,13 @@ impl QueueJudge {
         };
         let (queue, operation) =
             (self.ids.iter().position(|id| *id == Some(request.queue))?, request.operation.clone()?);
+        // A redrive is judged by what it may do, and a condition only narrows that.
+        let operation = match operation {
+            Operation::ChangeIf(change) if change.action() == ConditionalAction::Redrive => {
+                Operation::Redrive(Offsets { offsets: change.offsets })
+            }
+            other => other,
+        };
         if let Operation::Acknowledge(acks) = &operation {
             let term = scene.view.filter(|view| view.serving).map(|view| view.term.0);
             self.note_returns(queue, acks, Moment { at_us: scene.now_us, now: scene.now, term });

@@ -7,7 +7,8 @@ use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_model::queues::{
-    DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary,
+    ConditionalAction, ConditionalChange, DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX,
+    Peek, Reply, Selection, Summary,
 };
 use mq_types::Offset;
 
@@ -135,7 +136,8 @@ impl Jobs {
     }
 
     fn act_on(&mut self, queue: usize, selection: Selection, items: &[Item], now_us: u64) {
-        let one = Offsets { offsets: vec![self.random.pick(items).offset] };
+        let item = self.random.pick(items);
+        let one = Offsets { offsets: vec![item.offset] };
         match selection {
             Selection::All if self.random.one_in(2) => {
                 self.ask(queue, Operation::Settle(one), JobCall::Ignored);
@@ -143,6 +145,15 @@ impl Jobs {
             Selection::Locked if self.random.one_in(20) => {
                 let which = if self.random.one_in(4) { Offsets::default() } else { one };
                 self.ask(queue, Operation::ReleaseLocks(which), JobCall::Ignored);
+            }
+            Selection::Dead if let Some(version) = item.version.filter(|it| it % 2 == 0) => {
+                let change = ConditionalChange {
+                    action: ConditionalAction::Redrive.into(),
+                    offsets: one.offsets,
+                    versions: vec![version],
+                    ..ConditionalChange::default()
+                };
+                self.ask(queue, Operation::ChangeIf(change), JobCall::Ignored);
             }
             Selection::Dead => {
                 sometimes!("a dead letter was redriven");
