@@ -25,6 +25,8 @@ pub(crate) struct Cluster {
     catches_up: bool,
     /// The answers to CheckStop, in turn. Further checks say no.
     can_stop: Mutex<VecDeque<bool>>,
+    /// Answers to CheckStop that come before those.
+    stop_checks: Mutex<VecDeque<Result<v1::CheckStopResponse, Status>>>,
 }
 
 impl Cluster {
@@ -160,6 +162,9 @@ impl ClusterService for Cluster {
     }
 
     async fn check_stop(&self, _: Request<v1::CheckStopRequest>) -> Answer<v1::CheckStopResponse> {
+        if let Some(answer) = self.stop_checks.lock().expect("no panic while it is held").pop_front() {
+            return answer.map(Response::new);
+        }
         let next = self.can_stop.lock().expect("no panic while it is held").pop_front();
         Ok(Response::new(stop_check(next.unwrap_or(false))))
     }
@@ -354,4 +359,32 @@ async fn can_stop_answers_by_its_exit_code_and_waits_for_a_yes() {
     let began = std::time::Instant::now();
     assert_eq!(outcome(&mqctl.run("-q cluster can-stop 1 --delay 500ms").await), (10, no, ""));
     assert!(began.elapsed().as_millis() >= 500);
+}
+
+#[tokio::test]
+async fn can_stop_holds_only_for_a_working_quorum_and_a_name_that_resolves() {
+    let blocked = |subject: &str, reason: &str, blocking_count| {
+        let blocking = vec![v1::AffectedQuorum { subject: subject.to_owned(), reason: reason.to_owned() }];
+        v1::CheckStopResponse { blocking, blocking_count, ..Default::default() }
+    };
+    let needed = blocked("t/1", "needs 2 of 3 voters in sync", 1);
+    // A name with an empty label fails without a query.
+    for (host, answer, code) in [
+        ("localhost", needed.clone(), 0),
+        ("gone..invalid", needed, 10),
+        ("localhost", blocked("t/1", "no leader reports", 1), 10),
+        ("localhost", blocked("t/1", "no leader reports", 2), 0),
+        ("localhost", blocked("controller", "no majority of it answers", 2), 10),
+    ] {
+        let answers = [answer.clone(), answer.clone(), answer.clone(), stop_check(true)];
+        let mqctl = Cluster { stop_checks: Mutex::new(answers.map(Ok).into()), ..Cluster::default() };
+        let line = format!("cluster can-stop 1 --wait 10ms --hold-while-resolves {host}");
+        assert_eq!(outcome(&mqctl.start().await.run(&line).await).0, code, "{host}: {answer:?}");
+    }
+
+    for (flag, code) in [("", 1), (" --hold-while-resolves localhost", 0)] {
+        let stop_checks = Mutex::new([Err(Status::internal("failed")), Ok(stop_check(true))].into());
+        let mqctl = Cluster { stop_checks, ..Cluster::default() }.start().await;
+        assert_eq!(outcome(&mqctl.run(&format!("cluster can-stop 1 --wait 1h{flag}")).await).0, code);
+    }
 }
