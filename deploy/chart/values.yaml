@@ -74,7 +74,7 @@ backups:
   every: 5m
   keep: 7d
   # A secret whose keys tls.crt and tls.key are an administrator's client certificate, for that job. Empty: the chart obtains one
-  # for "admin". With tls.source=secrets or tls.user_rules it cannot, and the job needs the current password in the admin secret.
+  # for "admin". With tls.source=secrets or tls.user_rules it cannot, so set this value or leave `every` empty.
   certificateSecret: ""
 
 # The brokers' service account, to which a cloud role for the object store is bound. Such a role also needs

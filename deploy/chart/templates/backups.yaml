@@ -27,14 +27,18 @@ spec:
 {{- end }}
 
 {{/*
-How the job logs in as "admin". The initial password is useless once it has been changed, so the job uses a client certificate
-wherever the chart can obtain one. With tls.user_rules, the chart cannot tell which subject maps to that user.
+Where the job's client certificate comes from. A password is no alternative, because the initial one is useless once it has been
+changed. With tls.user_rules, the chart cannot tell which subject maps to an administrator.
 */}}
 {{- define "mq.backupLogin" -}}
 {{- if .Values.backups.certificateSecret -}}
 provided
-{{- else if or (eq .Values.tls.source "secrets") (hasKey .Values.config "tls.user_rules") -}}
-password
+{{- else if or (eq .Values.tls.source "secrets") (get .Values.config "tls.user_rules") -}}
+{{- fail (list
+  "with tls.source=secrets or tls.user_rules, the chart cannot issue a certificate for the job that schedules backups."
+  "Set backups.certificateSecret to a secret with an administrator's client certificate."
+  "Alternatively, set backups.every to \"\", and run `mqctl backup enable` yourself."
+  | join "\n") }}
 {{- else -}}
 {{ .Values.tls.source }}
 {{- end }}
@@ -70,12 +74,7 @@ spec:
       args:
         - --brokers={{ include "mq.name" . }}:9650
         - --ca=/secrets/ca.crt
-        {{- if eq $login "password" }}
-        - --user=admin
-        - --password-file=/secrets/admin.password
-        {{- else }}
         - --cert-dir={{ eq $login "generated" | ternary "/certs/admin" "/secrets" }}
-        {{- end }}
         - backup
         - enable
         - --every={{ .Values.backups.every }}
@@ -95,9 +94,7 @@ spec:
         defaultMode: 0440
         sources:
           - secret: {name: {{ include "mq.caSecret" . }}, items: [{key: ca.crt, path: ca.crt}]}
-          {{- if eq $login "password" }}
-          - secret: {name: {{ include "mq.adminSecret" . }}}
-          {{- else if ne $login "generated" }}
+          {{- if ne $login "generated" }}
           - secret:
               name: {{ .Values.backups.certificateSecret | default (printf "%s-backups" (include "mq.name" .)) }}
               items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
