@@ -60,24 +60,33 @@ spec:
     - {name: kafka, port: 9092}
     - {name: amqp, port: 5671}
 ---
+# This name resolves while any broker is ready and not being deleted. It tells a broker's preStop hook whether to keep waiting.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mq-ready
+spec:
+  clusterIP: None
+  selector: {app.kubernetes.io/name: mq}
+  ports:
+    - {name: grpc, port: 9650}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: mq
-  annotations: {checksum/pod-template: "81d87e639a37b8a8"} # tells Helm whether an upgrade restarts the brokers
 spec:
   serviceName: mq-brokers
   replicas: 3
   ordinals: {start: 1} # a pod's index is its broker id, and ids begin at 1
   podManagementPolicy: Parallel # no broker is ready before all three have founded the cluster
-  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: mq}
   template:
     metadata:
       labels: {app.kubernetes.io/name: mq}
     spec:
-      terminationGracePeriodSeconds: 180 # longer than the wait of preStop and broker.stop_timeout together
+      terminationGracePeriodSeconds: 31536000 # a year, so that preStop alone decides when the broker stops
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -127,11 +136,12 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: amqp, containerPort: 5671}
           lifecycle:
-            # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
-            # During the delay, the nodes take the pod out of its services. On SIGTERM, mqd hands over its leadership.
+            # A rolling update deletes a pod although another broker is down, so this hook keeps the broker serving while a working
+            # quorum needs it. It gives up after --wait if there is no such quorum, or if all ready brokers are being deleted.
+            # During the delay, the nodes take the pod out of the clients' service. On SIGTERM, mqd hands over its leadership.
             preStop:
               exec:
-                command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=2m]
+                command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=30s, --hold-while-resolves=mq-ready]
           # Ends a drain of leadership from before the stop. A probe is repeated until it succeeds. A postStart hook would
           # run once, before the broker answers, and its failure would kill the container.
           startupProbe:
@@ -140,12 +150,14 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 15
             failureThreshold: 17280 # a day: a restart does not help a broker that recovers or waits for the others
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {path: /readyz, port: admin, scheme: HTTPS}
             periodSeconds: 2
           livenessProbe:
             httpGet: {path: /livez, port: admin, scheme: HTTPS}
             timeoutSeconds: 10
+            terminationGracePeriodSeconds: 60 # a hung broker ignores SIGTERM, and would otherwise get the pod's grace period
           # The broker sizes itself for the memory limit; see docs/operate/sizing.md.
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"1","memory":"4Gi"}}
           securityContext:

@@ -1,4 +1,4 @@
-# The image, such as NAME:0.16.0. It is the only required value.
+# The image, such as NAME:0.16.0. It is the only required value, and must not be older than the chart.
 image: ""
 imagePullSecrets: []
 
@@ -8,11 +8,6 @@ fullnameOverride: ""
 
 # The number of brokers. To reduce it, follow the steps that `helm upgrade` prints.
 replicas: 3
-
-# RollingUpdate: an upgrade restarts the brokers one by one, and is refused if that would stop a second broker. Only Kubernetes'
-#                feature gate MaxUnavailableStatefulSet also halts a restart in progress, a rollback, or a restart without Helm.
-# OnDelete:      an upgrade restarts no broker. A pod gets the new values when you delete it.
-updateStrategy: RollingUpdate
 
 # A broker sizes itself for its memory limit.
 resources:

@@ -6,16 +6,16 @@ DIRECTORY.
 
 import base64
 import contextlib
-import itertools
 import json
 import os
-import shlex
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 import nodes
@@ -26,8 +26,12 @@ NAMESPACE = "shop"
 NODES_COUNT = 4
 #: The last release whose deploy/kubernetes.yaml was written by hand.
 RELEASE_WITHOUT_CHART = "e63fa5b8"
-#: The last release whose chart left the update strategy to Kubernetes' defaults.
-RELEASE_WITHOUT_STRATEGY = "66e62422"
+#: The last release whose pods stopped after two minutes, even if a quorum needed them.
+RELEASE_WITHOUT_HOLD = "66e62422"
+#: How long a held stop is observed: longer than the hook's --wait, and than the kubelet's timeout for a call of the runtime.
+HOLD_S = 150
+#: How long a stop may take that is not held: the hook's --delay and --wait, a last check, and broker.stop_timeout.
+STOP_MAX_S = 110
 STATE = """
 [[topics]]
 name = "declared"
@@ -75,6 +79,32 @@ class Installation:
     def wait_for_brokers(self, count):
         self.wait_for_status(replicas=count, readyReplicas=count, updatedReplicas=count)
 
+    def wait_for_stop(self, pod_ids):
+        began = time.monotonic()
+        while self.pod_ids() & pod_ids:
+            assert time.monotonic() - began < STOP_MAX_S, f"after {STOP_MAX_S} s, a broker has not stopped"
+            time.sleep(0.5)
+
+    def pod(self, name):
+        return self.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}")
+
+    def stop(self, name):
+        pod_id = self.pod(name)["metadata"]["uid"]
+        self.run("kubectl", "delete", "pod", name, "--wait=false")
+        self.wait_for_stop({pod_id})
+
+    def container(self, name):
+        """The status of a broker's container, which is empty until the pod has one."""
+        return (self.pod(name) or {}).get("status", {}).get("containerStatuses", [{}])[0]
+
+    @contextlib.contextmanager
+    def first_broker_down(self):
+        self.run("kubectl", "cordon", "node-1")
+        self.stop("mq-1")
+        self.wait_for_status(replicas=3, readyReplicas=2)
+        yield
+        self.run("kubectl", "uncordon", "node-1")
+
     def wait_for_schedule(self, every):
         def results():
             return [job["status"].get("succeeded") for job in self.api.get(f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs")["items"]]
@@ -102,9 +132,9 @@ class Installation:
         self.api.call("POST", f"/api/v1/namespaces/{NAMESPACE}/pods", {"metadata": metadata, "spec": spec})
         self.run("kubectl", "wait", "pod/client", "--for=condition=Ready", "--timeout=100s")
 
-    def client(self, line, user="admin", password=None, check=True):
+    def client(self, line, user="admin", password=None, check=True, host=f"mq.{NAMESPACE}.svc"):
         password = password or base64.b64decode(self.secrets()["mq-admin"]["admin.password"]).decode()
-        login = [f"--brokers=mq.{NAMESPACE}.svc:9650", "--ca=/ca/ca.crt", f"--user={user}", "--password-file=/proc/self/fd/0"]
+        login = [f"--brokers={host}:9650", "--ca=/ca/ca.crt", f"--user={user}", "--password-file=/proc/self/fd/0"]
         return self.run("kubectl", "exec", "-i", "client", "--", "mqctl", *login, *line.split(), text=password, check=check)
 
 
@@ -197,27 +227,83 @@ def scale_up_and_down(mq, values):
     mq.wait_for_brokers(3)
 
 
-def upgrade_with_a_broker_down(mq, values):
-    """Follows the steps that the refusal prints."""
-    mq.run("kubectl", "cordon", "node-1")
-    mq.run("kubectl", "delete", "pod", "mq-1")
-    mq.wait_for_status(replicas=3, readyReplicas=2)
-    mq.upgrade(values)
+def restart_with_a_broker_down(mq, values):
+    """The restart begins without Helm, as with Argo CD or `kubectl apply`, so no check in a template can prevent it."""
+    mq.client("topic create single -p 3 --replication-factor 1")  # must not hold any stop
+    with mq.first_broker_down():
+        pod_ids = {mq.pod(name)["metadata"]["uid"] for name in ["mq-2", "mq-3"]}
+        mq.run("kubectl", "rollout", "restart", "statefulset/mq")
+        wait_for("the deletion of mq-3", lambda: "deletionTimestamp" in mq.pod("mq-3")["metadata"])
+        deadline = time.monotonic() + HOLD_S
+        while time.monotonic() < deadline:
+            assert pod_ids < mq.pod_ids() and "running" in mq.container("mq-3")["state"], "a second broker has stopped"
+            mq.client("produce orders held")
+            time.sleep(2)
 
-    values = values | {"podAnnotations": {"repaired": "yes"}}
-    assert "mq-1 is not ready" in mq.upgrade(values, check=False).stderr
-    mq.upgrade(values | {"updateStrategy": "OnDelete"})
-    mq.wait_for_status()
-    assert "mq-1 is not ready" in mq.upgrade(values, check=False).stderr
-    assert not [name for name, pod in mq.objects("pods").items() if "deletionTimestamp" in pod["metadata"]]
-    mq.client("topic create available")
+        # New connections reach the terminating broker by its name, and through its external service.
+        mq.client("topic create available", host=f"mq-3.mq-brokers.{NAMESPACE}.svc")
+        external = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices?labelSelector=kubernetes.io/service-name=mq-3-external"
+        [endpoint] = mq.api.get(external)["items"][0]["endpoints"]
+        assert endpoint["conditions"]["ready"], endpoint
 
-    mq.run("kubectl", "delete", "pod", "mq-1")
-    mq.run("kubectl", "uncordon", "node-1")
-    mq.wait_for_status(readyReplicas=3, updatedReplicas=1)
-    mq.upgrade(values)
+        # The broker that is down can get the values that repair it.
+        values = values | {"podAnnotations": {"repaired": "yes"}}
+        mq.upgrade(values)
+        mq.wait_for_status()
+        mq.stop("mq-1")
+        mq.wait_for_status(replicas=3)
+        assert mq.pod("mq-1")["metadata"]["annotations"]["repaired"] == "yes" and pod_ids < mq.pod_ids()
     mq.wait_for_brokers(3)
     return values
+
+
+def force_a_held_stop(mq):
+    with mq.first_broker_down():
+        pod_ids = mq.pod_ids()
+        mq.run("kubectl", "delete", "pod", "mq-3", "--wait=false")
+        time.sleep(10)
+        mq.run("kubectl", "delete", "pods", "-l", "app.kubernetes.io/name=mq", "--wait=false")
+        mq.wait_for_stop(pod_ids)
+    mq.wait_for_brokers(3)
+
+
+@contextlib.contextmanager
+def peer_traffic_dropped(*matches):
+    """The rules are in the test's own network namespace, which routes between the pods."""
+    rules = [["FORWARD", *match.split(), "-p", "tcp", "-m", "multiport", "--ports", "9651", "-j", "DROP"] for match in matches]
+    for rule in rules:
+        subprocess.run(["iptables", "-I", *rule], check=True, timeout=60)
+    yield
+    for rule in rules:
+        subprocess.run(["iptables", "-D", *rule], check=True, timeout=60)
+
+
+def stop_without_a_quorum(mq):
+    with peer_traffic_dropped("-s 10.88.3.0/24", "-d 10.88.3.0/24"):
+        mq.stop("mq-3")  # the others have a quorum without it
+        wait_for("the start of mq-3", lambda: "running" in mq.container("mq-3").get("state", {}))
+        with peer_traffic_dropped(""):
+            pod_ids = {mq.pod(name)["metadata"]["uid"] for name in ["mq-2", "mq-3"]}
+            mq.run("kubectl", "delete", "pod", "mq-2", "mq-3", "--wait=false")  # mq-2 has no quorum, and mq-3 is still starting
+            mq.wait_for_stop(pod_ids)
+    mq.wait_for_brokers(3)
+
+
+def restart_a_hung_broker(mq):
+    """The test has its own namespace of processes, so it sees only its own brokers."""
+    process_id = subprocess.check_output(["pgrep", "-f", "^mqd --broker-id=3 "], timeout=60)
+    os.kill(int(process_id), signal.SIGSTOP)
+    wait_for("the liveness probe to restart mq-3", lambda: mq.container("mq-3")["restartCount"] and mq.container("mq-3")["ready"])
+    mq.wait_for_brokers(3)
+
+
+def roll_back_a_crash_loop(mq, values):
+    pod_ids = {mq.pod(name)["metadata"]["uid"] for name in ["mq-1", "mq-2"]}
+    mq.upgrade(values | {"config": {"limits.request_bytes_max": "invalid"}})
+    wait_for("the crash of mq-3", lambda: mq.container("mq-3").get("lastState", {}).get("terminated", {}).get("exitCode") in [1, 2])
+    mq.run("helm", "rollback", "mq")
+    mq.wait_for_brokers(3)
+    assert pod_ids < mq.pod_ids()
 
 
 def schedule_backups_after_a_password_change(mq, values):
@@ -225,29 +311,62 @@ def schedule_backups_after_a_password_change(mq, values):
     mq.upgrade(values | {"backups": values["backups"] | {"every": "2h"}})
     mq.wait_for_schedule("2h")
 
-    # The job mounts a certificate from cert-manager in the same way.
-    (mq.api.directory / "ca.key").write_bytes(base64.b64decode(mq.secrets()["mq-ca"]["ca.key"]))
-    request = (
-        "openssl req -x509 -CA ca.crt -CAkey ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc "
-        "-keyout tls.key -out tls.crt -subj /CN=admin -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth"
-    )
-    subprocess.run(request.split(), cwd=mq.api.directory, check=True, capture_output=True)
-    files = [f"--cert={mq.api.directory}/tls.crt", f"--key={mq.api.directory}/tls.key"]
-    mq.run("kubectl", "create", "secret", "tls", "operator", *files)
-    mq.upgrade(values | {"backups": values["backups"] | {"every": "3h", "certificateSecret": "operator"}})
-    mq.wait_for_schedule("3h")
-
 
 def reinstall(mq, values):
     """The probes must not depend on the initial password, and the kept volumes must fit the kept secrets."""
     secrets = mq.secrets()
-    mq.run("helm", "uninstall", "mq")
-    wait_for("the end of the brokers", lambda: not mq.pod_ids())
+    with mq.first_broker_down():
+        mq.run("helm", "uninstall", "mq")
+        mq.wait_for_stop(mq.pod_ids())
     mq.upgrade(values)
     mq.wait_for_brokers(3)
     assert mq.secrets() == secrets
     assert "orders" in mq.client("topic list", password="a long password").stdout
     mq.wait_for_schedule("1h")
+
+
+def create_certificate_secret(mq, name, *extensions):
+    """Issues a certificate with this common name from the generated CA, and stores it in a secret of the same name."""
+    for file in ["ca.crt", "ca.key"]:
+        (mq.api.directory / file).write_bytes(base64.b64decode(mq.secrets()["mq-ca"][file]))
+    request = (
+        "openssl req -x509 -CA ca.crt -CAkey ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout tls.key -out tls.crt "
+        f"-subj /CN={name} -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth,serverAuth"
+    )
+    additions = [word for extension in extensions for word in ["-addext", extension]]
+    subprocess.run(request.split() + additions, cwd=mq.api.directory, check=True, capture_output=True)
+    files = [f"--from-file={mq.api.directory / file}" for file in ["ca.crt", "tls.crt", "tls.key"]]
+    mq.run("kubectl", "create", "secret", "generic", name, *files)
+
+
+def schedule_backups_with_provided_certificates(mq, values):
+    """The admin secret has an outdated password. The job mounts a certificate from cert-manager in the same way."""
+    mq.run("helm", "uninstall", "mq")
+    mq.wait_for_stop(mq.pod_ids())
+    cluster = base64.b64decode(mq.secrets()["mq-ca"]["cluster.name"]).decode()
+    hosts = f"DNS:mq,DNS:mq.{NAMESPACE}.svc,DNS:*.mq-brokers.{NAMESPACE}.svc"
+    for number in [1, 2, 3]:
+        create_certificate_secret(mq, f"mq-{number}", f"subjectAltName={hosts},URI:urn:mq:{cluster}:broker:{number}")
+    create_certificate_secret(mq, "operator")
+    backups = values["backups"] | {"every": "3h", "certificateSecret": "operator"}
+    mq.upgrade(values | {"tls": {"source": "secrets"}, "config": {"tls.user_rules": "RULE:CN=operator/admin/"}, "backups": backups})
+    mq.wait_for_brokers(3)
+    mq.wait_for_schedule("3h")
+
+
+def delete_the_namespace(mq):
+    """Kubernetes deletes the services only after the pods."""
+    with mq.first_broker_down():
+        mq.run("kubectl", "delete", "namespace", NAMESPACE, "--wait=false")
+        mq.wait_for_stop(mq.pod_ids())
+
+
+def refuse_a_backup_job_without_a_certificate(mq):
+    for flag in ["--set=tls.source=secrets", r"--set=config.tls\.user_rules=DEFAULT"]:
+        command = ["helm", "template", "mq", mq.chart, "--set=image=mq,backups.url=/backups", flag]
+        assert "Set backups.certificateSecret" in mq.run(*command, check=False).stderr
+        assert "kind: Job" in mq.run(*command, "--set=backups.certificateSecret=operator").stdout
+        assert "kind: Job" not in mq.run(*command, "--set=backups.every=").stdout
 
 
 def render_names(mq):
@@ -276,66 +395,43 @@ def adopt_the_older_manifest(mq):
 
     def identities():
         kinds = "statefulsets,services,persistentvolumeclaims,networkpolicies,poddisruptionbudgets"
-        return mq.run("kubectl", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid", namespace=namespace).stdout
+        listed = mq.run("kubectl", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid", namespace=namespace)
+        return set(listed.stdout.split())
 
     before = identities()
     mq.run("kubectl", "apply", "-f", str(ROOT / "deploy/kubernetes.yaml"), namespace=namespace)
     flags = ["--take-ownership", "--force-conflicts"]
     assert "would not trust" in mq.upgrade({}, *flags, namespace=namespace, check=False).stderr
     mq.upgrade({"tls": {"source": "secrets"}, "adminSecret": "mq-admin"}, *flags, namespace=namespace)
-    assert identities() == before and "data-mq-3" in before
+    assert identities() >= before and "data-mq-3" in before
 
 
 def install_the_older_chart(mq, namespace):
     source = mq.api.directory / namespace
     source.mkdir()
-    archive = subprocess.check_output(["git", "archive", RELEASE_WITHOUT_STRATEGY, "deploy"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", RELEASE_WITHOUT_HOLD, "deploy"], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
     mq.api.create_namespace(namespace)
     Installation(mq.api, mq.image, str(source / "deploy/chart")).upgrade({}, namespace=namespace)
 
 
-def upgrade_with_any_brokers_down(mq):
-    """The pods of this namespace never start. The test sets their readiness, and Kubernetes' controller deletes them."""
+def upgrade_the_older_chart_with_a_broker_down(mq):
+    """The pods of this namespace never start, so the test sets their readiness."""
     namespace = "degraded"
     install_the_older_chart(mq, namespace)
+    wait_for("the pods", lambda: len(mq.objects("pods", namespace)) == 3)
 
-    def pod_ids():
-        return {name: pod["metadata"]["uid"] for name, pod in mq.objects("pods", namespace).items()}
+    def set_ready(name):
+        patch = json.dumps({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}})
+        mq.run("kubectl", "patch", "pod", name, "--subresource=status", "--patch", patch, namespace=namespace)
 
-    def set_ready(flags):
-        """Replaces the pods first, so that no earlier rolling restart continues."""
-        mq.wait_for_status(namespace)
-        mq.run("kubectl", "delete", "pods", "--all", namespace=namespace)
-        wait_for("the pods", lambda: len(pod_ids()) == 3)
-        for number, is_ready in enumerate(flags, 1):
-            patch = json.dumps({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}})
-            mq.run("kubectl", "patch", "pod", f"mq-{number}", "--subresource=status", "--patch", patch, namespace=namespace)
-        mq.wait_for_status(namespace, availableReplicas=sum(flags))
-
-    # The remedy of the refusal must also work for the first upgrade from the older chart.
-    set_ready([False, True, True])
-    before = pod_ids()
-    values = {"podLabels": {"round": "first"}}
-    refusal = mq.upgrade(values, "--reuse-values", namespace=namespace, check=False).stderr
-    [patch] = [shlex.split(line) for line in refusal.splitlines() if " patch " in line]
-    mq.run("kubectl", *patch[3:], namespace=namespace)
-    mq.upgrade(values | {"updateStrategy": "OnDelete"}, namespace=namespace)
-    mq.wait_for_status(namespace)
-    assert pod_ids() == before
-
-    for round_number, flags in enumerate(itertools.product([False, True], repeat=3)):
-        set_ready(flags)
-        before = pod_ids()
-        upgrade = mq.upgrade({"podLabels": {"round": str(round_number)}}, namespace=namespace, check=False)
-        mq.wait_for_status(namespace)
-        stopped = [number for number in [1, 2, 3] if flags[number - 1] and pod_ids().get(f"mq-{number}") != before[f"mq-{number}"]]
-        assert stopped == ([3] if all(flags) else []), (flags, stopped)
-
-        # If only the brokers with the highest ids are down, Kubernetes replaces those first, which repairs a failed upgrade.
-        is_safe = list(flags) == sorted(flags, reverse=True)
-        assert upgrade.returncode == 0 if is_safe else "is not ready" in upgrade.stderr, (flags, upgrade.stderr)
-    mq.upgrade({"updateStrategy": "OnDelete"}, namespace=namespace)
+    set_ready("mq-2")
+    set_ready("mq-3")
+    mq.wait_for_status(namespace, readyReplicas=2)
+    assert "is not ready" in mq.upgrade({}, "--reuse-values", namespace=namespace, check=False).stderr
+    set_ready("mq-1")
+    mq.wait_for_status(namespace, readyReplicas=3)
+    mq.upgrade({}, "--reuse-values", namespace=namespace)
     mq.run("helm", "uninstall", "mq", namespace=namespace)
 
 
@@ -389,8 +485,10 @@ def check(image, chart, directory):
     render_names(mq)
     adopt_the_older_manifest(mq)
     print("an installation from the older manifest keeps its objects and volumes", flush=True)
-    upgrade_with_any_brokers_down(mq)
-    print("whichever brokers are down, an upgrade stops no further one", flush=True)
+    upgrade_the_older_chart_with_a_broker_down(mq)
+    print("pods that would not hold their stop are replaced only while all are ready", flush=True)
+    refuse_a_backup_job_without_a_certificate(mq)
+    print("a backup job without a certificate is refused", flush=True)
     request_certificates(mq)
     print("cert-manager is asked for the names, the addresses and the backup job's certificate", flush=True)
 
@@ -405,12 +503,24 @@ def check(image, chart, directory):
         scale_up_and_down(mq, values)
         assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
         print("a fourth broker was added, and removed only after its data had moved", flush=True)
-        values = upgrade_with_a_broker_down(mq, values)
-        print("with one broker down, an upgrade was refused, and the printed steps have completed it", flush=True)
+        values = restart_with_a_broker_down(mq, values)
+        print("with one broker down, a rolling restart has stopped no other until it was back", flush=True)
+        force_a_held_stop(mq)
+        print("deleting all pods has ended a held stop", flush=True)
+        stop_without_a_quorum(mq)
+        print("brokers without a quorum have not held their stop", flush=True)
+        roll_back_a_crash_loop(mq, values)
+        print("a rollback has replaced only the broker that crashed", flush=True)
+        restart_a_hung_broker(mq)
+        print("the liveness probe has restarted a hung broker", flush=True)
         schedule_backups_after_a_password_change(mq, values)
         print("the backup job has worked after a change of the password", flush=True)
         reinstall(mq, values)
-        print("a changed password and the data have survived an uninstall", flush=True)
+        print("a changed password and the data have survived an uninstall with a broker down", flush=True)
+        schedule_backups_with_provided_certificates(mq, values)
+        print("the backup job has worked with provided certificates and tls.user_rules", flush=True)
+        delete_the_namespace(mq)
+        print("deleting the namespace has stopped the brokers, although one was down", flush=True)
     finally:
         (directory / "events.log").write_text(mq.run("kubectl", "get", "events,pods", check=False).stdout)
 

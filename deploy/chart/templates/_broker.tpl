@@ -15,7 +15,7 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 spec:
-  terminationGracePeriodSeconds: 180 # longer than the wait of preStop and broker.stop_timeout together
+  terminationGracePeriodSeconds: 31536000 # a year, so that preStop alone decides when the broker stops
   {{- include "mq.podSecurity" . | nindent 2 }}
   {{- with include "mq.serviceAccount" . }}
   serviceAccountName: {{ quote . }}
@@ -131,11 +131,12 @@ spec:
         - {name: kafka-external, containerPort: 9094}
         {{- end }}
       lifecycle:
-        # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
-        # During the delay, the nodes take the pod out of its services. On SIGTERM, mqd hands over its leadership.
+        # A rolling update deletes a pod although another broker is down, so this hook keeps the broker serving while a working
+        # quorum needs it. It gives up after --wait if there is no such quorum, or if all ready brokers are being deleted.
+        # During the delay, the nodes take the pod out of the clients' service. On SIGTERM, mqd hands over its leadership.
         preStop:
           exec:
-            command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=2m]
+            command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=30s, --hold-while-resolves={{ $name }}-ready]
       # Ends a drain of leadership from before the stop. A probe is repeated until it succeeds. A postStart hook would
       # run once, before the broker answers, and its failure would kill the container.
       startupProbe:
@@ -144,12 +145,14 @@ spec:
         periodSeconds: 5
         timeoutSeconds: 15
         failureThreshold: 17280 # a day: a restart does not help a broker that recovers or waits for the others
+        terminationGracePeriodSeconds: 60
       readinessProbe:
         httpGet: {path: /readyz, port: admin, scheme: HTTPS}
         periodSeconds: 2
       livenessProbe:
         httpGet: {path: /livez, port: admin, scheme: HTTPS}
         timeoutSeconds: 10
+        terminationGracePeriodSeconds: 60 # a hung broker ignores SIGTERM, and would otherwise get the pod's grace period
       # The broker sizes itself for the memory limit; see docs/operate/sizing.md.
       resources: {{ toJson .Values.resources }}
       {{- include "mq.containerSecurity" . | nindent 6 }}
@@ -198,9 +201,4 @@ spec:
     {{- range .Values.extraVolumes }}
     - {{ toJson . }}
     {{- end }}
-{{- end }}
-
-{{/* Changes exactly if the pods must be replaced. The live template cannot be compared, because Kubernetes adds defaults. */}}
-{{- define "mq.brokerPodChecksum" -}}
-{{ include "mq.brokerPod" . | fromYaml | toJson | sha256sum | trunc 16 }}
 {{- end }}

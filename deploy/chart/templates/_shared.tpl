@@ -41,11 +41,6 @@ label, and the longest suffix must fit into 63 characters; Kubernetes would refu
 {{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "mq.name" $)) }}{{ end }}
 {{- end }}
 
-{{/* `helm upgrade --reuse-values` takes the defaults of the installed chart, which may lack this value. */}}
-{{- define "mq.updateStrategy" -}}
-{{ .Values.updateStrategy | default "RollingUpdate" }}
-{{- end }}
-
 {{- define "mq.podSecurity" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false

@@ -3,18 +3,11 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  annotations: {checksum/pod-template: "{{ include "mq.brokerPodChecksum" . }}"} # tells Helm whether an upgrade restarts the brokers
 spec:
   serviceName: {{ $name }}-brokers
   replicas: {{ .Values.replicas }}
   ordinals: {start: 1} # a pod's index is its broker id, and ids begin at 1
   podManagementPolicy: Parallel # no broker is ready before all three have founded the cluster
-  {{- if eq (include "mq.updateStrategy" .) "OnDelete" }}
-  updateStrategy: {type: OnDelete}
-  {{- else }}
-  {{- /* Helm can remove only a field that it has set, and Kubernetes refuses OnDelete beside its default for rollingUpdate. */}}
-  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
-  {{- end }}
   selector:
     matchLabels: {{ include "mq.selector" . }}
   template:

@@ -21,37 +21,10 @@
 {{- fail "the running brokers would not trust a generated CA; set tls.source to secrets or cert-manager, whichever they use" }}
 {{- end }}
 
-{{- /*
-With podManagementPolicy Parallel, Kubernetes replaces the pods from the highest id down, and waits only for those that it has
-replaced. So a rolling restart stops a ready broker although one with a lower id is down. If no ready broker has a higher id,
-the restart is safe, and may be the repair of a failed upgrade.
-*/}}
-{{- $checksum := dig "annotations" "checksum/pod-template" "" $present.metadata }}
-{{- $isChanged := ne $checksum (include "mq.brokerPodChecksum" $) }}
-{{- $isResumed := eq $present.spec.updateStrategy.type "OnDelete" }}
-{{- if and (eq (include "mq.updateStrategy" $) "RollingUpdate") (or $isChanged $isResumed) }}
-{{- $down := "" }}
-{{- range $id := untilStep 1 (min $.Values.replicas $present.spec.replicas | add1 | int) 1 }}
-{{- $podName := printf "%s-%d" $name $id }}
-{{- $pod := lookup "v1" "Pod" $namespace $podName }}
-{{- $isReady := false }}
-{{- range dig "status" "conditions" list $pod }}
-{{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = not $pod.metadata.deletionTimestamp }}{{ end }}
-{{- end }}
-{{- if not $isReady }}
-{{- $down = $podName }}
-{{- else if $down }}
-{{- /* Unless this chart has set rollingUpdate, Helm cannot remove it, as OnDelete requires. */}}
-{{- $patch := printf `kubectl -n %s patch statefulset %s -p '{"spec":{"updateStrategy":{"rollingUpdate":null}}}'` $namespace $name }}
-{{- fail (list
-  (printf "%s is not ready, and this upgrade would also stop %s. Upgrade again when all brokers are ready." $down $podName)
-  (printf "If %s needs the new values to recover, replace only that pod first:" $down)
-  (empty $checksum | ternary (printf "  %s" $patch) "")
-  "  helm upgrade ... --set updateStrategy=OnDelete"
-  (printf "  kubectl -n %s delete pod %s" $namespace $down)
-  "When it is ready, upgrade with --set updateStrategy=RollingUpdate to restart the others."
-  | compact | join "\n") }}
-{{- end }}
-{{- end }}
+{{- /* A pod stops by the hook with which it was created. Without the service RELEASE-ready, no hook holds the stop. */}}
+{{- $readyCount := dig "status" "readyReplicas" 0 $present | int }}
+{{- $isDegraded := and (gt $readyCount 0) (lt $readyCount (int $present.spec.replicas)) }}
+{{- if and $isDegraded (not (lookup "v1" "Service" $namespace (printf "%s-ready" $name))) }}
+{{- fail "a broker is not ready, and the pods of the installed version would stop regardless; repair it with that version, and upgrade again" }}
 {{- end }}
 {{- end }}
