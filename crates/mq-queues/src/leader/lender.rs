@@ -7,7 +7,7 @@
 
 use mq_model::api::RETRY_SOON_MS;
 use mq_model::config::{NS_PER_MS, Rate, Throttle};
-use mq_model::queues::{Borrow, Loan};
+use mq_model::queues::{Borrow, Loan, LoanId};
 use mq_types::planted;
 use std::collections::VecDeque;
 
@@ -68,6 +68,13 @@ struct Borrower {
     expected_by_ms: u64,
 }
 
+/// What a loan has taken from the bucket.
+struct Debit {
+    id: LoanId,
+    count: u64,
+    interval_ns: i128,
+}
+
 #[derive(Default)]
 pub(super) struct Lender {
     /// The bucket holds the time since this moment, in ns of the steady clock. `None`: it is full.
@@ -75,6 +82,7 @@ pub(super) struct Lender {
     slack: Slack,
     /// Permits are kept for the borrowers ahead of the one that asks, so that a distant partition is not starved.
     line: VecDeque<Borrower>,
+    last_debit: Option<Debit>,
 }
 
 impl Lender {
@@ -87,7 +95,8 @@ impl Lender {
     }
 
     pub(super) fn lend(&mut self, throttle: Throttle, borrow: Borrow, now_ms: u64) -> Loan {
-        let Borrow { id, wanted_count, round_trip_ms } = borrow;
+        let Borrow { id, wanted_count, round_trip_ms, .. } = borrow;
+        self.take_back_unused(&borrow);
         // The borrower's metadata is ahead of this leader's, or behind it.
         let Some(rate) = throttle.rate else { return Loan { id, count: 0, wait_ms: RETRY_SOON_MS } };
 
@@ -107,6 +116,7 @@ impl Lender {
             let count = share.min(wanted_count).max(lot_count);
             self.line.remove(place);
             self.empty_at_ns = Some(now_ns - saved_ns + i128::from(count) * interval_ns);
+            self.last_debit = Some(Debit { id, count, interval_ns });
             return Loan { id, count, wait_ms: 0 };
         }
 
@@ -115,6 +125,19 @@ impl Lender {
         self.line[place] =
             Borrower { quorum: id.quorum, lot_count, expected_by_ms: now_ms + wait_ms + PATIENCE_MS };
         Loan { id, count: 0, wait_ms: wait_ms as u32 }
+    }
+
+    /// A permit that expires during a short stall would cost a whole interval, which may be hours. Only the newest loan is taken
+    /// back, so the bucket is as if that had been smaller.
+    fn take_back_unused(&mut self, borrow: &Borrow) {
+        let previous = LoanId { number: borrow.previous_number, ..borrow.id };
+        if borrow.previous_number > 0
+            && let Some(debit) = self.last_debit.take_if(|debit| debit.id == previous)
+            && let Some(empty_at_ns) = &mut self.empty_at_ns
+        {
+            *empty_at_ns -=
+                i128::from(debit.count.saturating_sub(borrow.previous_used_count)) * debit.interval_ns;
+        }
     }
 
     /// Adds a borrower to the line unless it is there, and returns how many are ahead of it.
@@ -130,7 +153,6 @@ impl Lender {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mq_model::queues::LoanId;
 
     /// The times of the permits that each of so many greedy partitions gets in a minute, if it asks again when it is told to.
     fn lend_for_a_minute(lender: &mut Lender, throttle: Throttle, partitions_count: usize) -> Vec<Vec<u64>> {
@@ -140,8 +162,11 @@ mod tests {
             for partition in 0..partitions_count {
                 if next_ms[partition] <= now_ms {
                     let id = LoanId { quorum: partition as u64, ..LoanId::default() };
-                    let loan =
-                        lender.lend(throttle, Borrow { id, wanted_count: 1_000, round_trip_ms: 0 }, now_ms);
+                    let loan = lender.lend(
+                        throttle,
+                        Borrow { id, wanted_count: 1_000, ..Borrow::default() },
+                        now_ms,
+                    );
                     lent[partition].extend((0..loan.count).map(|_| now_ms));
                     next_ms[partition] = now_ms + u64::from(loan.wait_ms) + 1 + partition as u64 % 4;
                 }

@@ -26,6 +26,9 @@ pub(super) struct Permits {
     request: Option<Request>,
     /// A moving average of the times that loans have taken to arrive.
     round_trip_ms: u64,
+    last_id: LoanId,
+    /// How many permits were used since the last request.
+    used_count: u64,
 }
 
 impl Permits {
@@ -34,6 +37,7 @@ impl Permits {
     }
 
     pub(super) fn use_one(&mut self) {
+        self.used_count += u64::from(!planted!("flow_used_permit_given_back"));
         if !planted!("flow_permit_used_again") {
             self.count = self.count.saturating_sub(1);
         }
@@ -64,9 +68,12 @@ impl Permits {
         let round_trip_ms = self.round_trip_ms;
         let validity_ms = validity_ms(rate, round_trip_ms);
         self.request = Some(Request { id, asked_at_ms: context.steady_ms, validity_ms, is_deferred: false });
-        context
-            .outputs
-            .push(Output::Borrow(Borrowing { queue, request: Borrow { id, wanted_count, round_trip_ms } }));
+
+        let previous = std::mem::replace(&mut self.last_id, id);
+        let previous_number = if previous.term == id.term { previous.number } else { 0 };
+        let previous_used_count = std::mem::take(&mut self.used_count);
+        let request = Borrow { id, wanted_count, round_trip_ms, previous_number, previous_used_count };
+        context.outputs.push(Output::Borrow(Borrowing { queue, request }));
     }
 
     /// Returns how many permits the partition has now.

@@ -83,6 +83,22 @@ fn a_late_loan_is_not_used_and_later_ones_last_longer() {
 }
 
 #[test]
+fn a_permit_that_expired_is_lent_again_but_not_one_that_was_used() {
+    let mut queue = Queue::with(&[("rate.max", "1/1h")]);
+    queue.send(&[PLAIN; 2]);
+    let mut holder = queue.join(1, Role::Subscriber).unwrap();
+    let pull = queue.wait(&mut holder, Role::Subscriber);
+    assert_eq!(queue.carry_loan(1_300).count, 1);
+    assert_eq!(queue.got(&mut holder, pull), None);
+    assert_eq!(queue.carry_loan(0).count, 1);
+    assert_eq!(queue.got(&mut holder, pull), Some(vec![0]));
+
+    let pull = queue.wait(&mut holder, Role::Subscriber);
+    assert_eq!(queue.carry_loan(0).count, 0);
+    assert_eq!(queue.got(&mut holder, pull), None);
+}
+
+#[test]
 fn the_full_rate_returns_a_period_after_a_slow_loan_or_a_long_period() {
     let lent_counts = [("1/31d", 0), ("50/1s", 500)].map(|(first_rate, round_trip_ms)| {
         let mut queue = Queue::with(&[("rate.max", first_rate), ("rate.burst", "1000")]);
