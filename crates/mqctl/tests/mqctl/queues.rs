@@ -189,6 +189,7 @@ async fn a_paused_or_throttled_queue_says_so_and_goes_on_when_it_is_freed() {
     let (mqctl, _broker) = broker_after(&setup).await;
     assert!(mqctl.ok("queue describe t").await.contains("the queue is paused"));
     mqctl.fails(1, "queue pause t mistyped").await;
+    assert!(mqctl.says("queue pause t --for 1h").await.contains("until mqctl queue resume"));
 
     let mut worker = mqctl.start("consume t --queue g --auto-ack -n 2");
     mqctl.ok("queue resume t").await;
