@@ -24,7 +24,7 @@ pub enum Rejection {
     /// A creation would replace something.
     #[error("the {kind} {name:?} already exists; choose another name")]
     NameInUse {
-        /// What has the name, such as `policy`.
+        /// The kind of object, such as `policy`.
         kind: &'static str,
         /// The name.
         name: String,

@@ -184,10 +184,12 @@ impl History {
                 add(metric, topic, queue.group, rate);
             }
         }
-        for topic in self.topics_with_unled_queues(&image).filter(|_| image.has(UNKNOWN_PARTS)) {
-            for group in topic.queues.keys() {
-                add(Metric::ReadyRecords, Some(topic.id), group, f64::INFINITY);
-                add(Metric::DeadRecords, Some(topic.id), group, f64::INFINITY);
+        if image.has(UNKNOWN_PARTS) {
+            for topic in self.topics_with_unled_queues(&image) {
+                for group in topic.queues.keys() {
+                    add(Metric::ReadyRecords, Some(topic.id), group, f64::INFINITY);
+                    add(Metric::DeadRecords, Some(topic.id), group, f64::INFINITY);
+                }
             }
         }
         sample

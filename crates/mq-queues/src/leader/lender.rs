@@ -68,7 +68,7 @@ struct Borrower {
     expected_by_ms: u64,
 }
 
-/// What a loan has taken from the bucket.
+/// The permits that a loan has taken from the bucket.
 struct Debit {
     id: LoanId,
     count: u64,

@@ -28,7 +28,8 @@ pub(super) async fn run(
     hold_host: Option<&str>,
 ) -> anyhow::Result<Exit> {
     tokio::time::sleep(delay.unwrap_or_default()).await;
-    let (mut began, mut last_said) = (Instant::now(), String::new());
+    let mut began = Instant::now();
+    let mut last_said = String::new();
     loop {
         let checked = check(session, broker).await;
         if let (Some(host), Ok(check)) = (hold_host, &checked)

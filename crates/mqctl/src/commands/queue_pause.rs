@@ -25,7 +25,7 @@ pub(super) async fn pause(session: &Session, args: QueuePause) -> anyhow::Result
     let request = ConfigureQueueRequest { set: [(key.to_owned(), value)].into(), ..Default::default() };
     // A pause for a time does not end an operator's pause without one.
     let outcome = |configs: &BTreeMap<String, String>| match end {
-        Some(end) if configs.get(QueueConfig::PAUSED).is_none_or(|it| it != "true") => {
+        Some(end) if QueueConfig::of(configs).throttle.paused_until_ms < i64::MAX => {
             format!("is paused until {end:.0}")
         }
         _ => "is paused until mqctl queue resume".to_owned(),
