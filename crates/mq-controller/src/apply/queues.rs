@@ -67,7 +67,7 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
         }
         Some(QueueAction::DeleteHost(())) => delete_host(image, host),
         Some(QueueAction::SetPolicy(policy) | QueueAction::CreatePolicy(policy)) => {
-            set_policy(image, host, name, Some(policy))
+            set_policy(image, host, name, Some(policy));
         }
         Some(QueueAction::DeletePolicy(())) => set_policy(image, host, name, None),
     }
