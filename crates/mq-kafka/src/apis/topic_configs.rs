@@ -120,12 +120,8 @@ pub(super) async fn alter(
         unset.extend(std::mem::take(&mut kept).into_keys().filter(|key| !set.contains_key(key)));
     }
     check_compaction_lags(&set, &kept)?;
-    change(
-        call,
-        Request::AlterTopicConfigs { name: topic?.name.clone(), topic_id: None, set, unset, validate_only },
-    )
-    .await
-    .map(drop)
+    let (name, topic_id) = topic.map(|topic| (topic.name.clone(), Some(topic.id)))?;
+    change(call, Request::AlterTopicConfigs { name, topic_id, set, unset, validate_only }).await.map(drop)
 }
 
 fn invalid(problem: impl std::fmt::Display) -> Refusal {

@@ -227,7 +227,7 @@ fn alter_topic(plan: &mut StatePlan<'_>, place: &Place, topic: &file::Topic, exi
         let (ConfigChange { set, unset }, changes) = difference(&subject, &existing.configs, &configs);
         let request = Request::AlterTopicConfigs {
             name: name.clone(),
-            topic_id: None,
+            topic_id: Some(existing.id),
             set,
             unset,
             validate_only: false,
