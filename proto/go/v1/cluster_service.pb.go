@@ -806,6 +806,7 @@ type CheckStopResponse struct {
 	// a single broker. They do not hold the stop up, since no wait would help them.
 	WithoutRedundancy      []*AffectedQuorum `protobuf:"bytes,4,rep,name=without_redundancy,json=withoutRedundancy,proto3" json:"without_redundancy,omitempty"`
 	WithoutRedundancyCount int32             `protobuf:"varint,5,opt,name=without_redundancy_count,json=withoutRedundancyCount,proto3" json:"without_redundancy_count,omitempty"`
+	LeaderlessCount        int32             `protobuf:"varint,6,opt,name=leaderless_count,json=leaderlessCount,proto3" json:"leaderless_count,omitempty"` // of the blocking quorums that have no known leader, and so do not work now either
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -871,6 +872,13 @@ func (x *CheckStopResponse) GetWithoutRedundancy() []*AffectedQuorum {
 func (x *CheckStopResponse) GetWithoutRedundancyCount() int32 {
 	if x != nil {
 		return x.WithoutRedundancyCount
+	}
+	return 0
+}
+
+func (x *CheckStopResponse) GetLeaderlessCount() int32 {
+	if x != nil {
+		return x.LeaderlessCount
 	}
 	return 0
 }
@@ -2966,13 +2974,14 @@ const file_mq_v1_cluster_service_proto_rawDesc = "" +
 	"\x0fExplainResponse\x120\n" +
 	"\bfindings\x18\x01 \x03(\v2\x14.mq.v1.HealthFindingR\bfindings\"/\n" +
 	"\x10CheckStopRequest\x12\x1b\n" +
-	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\"\x88\x02\n" +
+	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\"\xb3\x02\n" +
 	"\x11CheckStopResponse\x12\x19\n" +
 	"\bcan_stop\x18\x01 \x01(\bR\acanStop\x121\n" +
 	"\bblocking\x18\x02 \x03(\v2\x15.mq.v1.AffectedQuorumR\bblocking\x12%\n" +
 	"\x0eblocking_count\x18\x03 \x01(\x05R\rblockingCount\x12D\n" +
 	"\x12without_redundancy\x18\x04 \x03(\v2\x15.mq.v1.AffectedQuorumR\x11withoutRedundancy\x128\n" +
-	"\x18without_redundancy_count\x18\x05 \x01(\x05R\x16withoutRedundancyCount\"B\n" +
+	"\x18without_redundancy_count\x18\x05 \x01(\x05R\x16withoutRedundancyCount\x12)\n" +
+	"\x10leaderless_count\x18\x06 \x01(\x05R\x0fleaderlessCount\"B\n" +
 	"\x0eAffectedQuorum\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +

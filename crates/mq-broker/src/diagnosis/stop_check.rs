@@ -20,6 +20,8 @@ pub struct StopCheck {
     /// The quorums that would have no majority in sync, or of which that is not known. The broker can stop if there are
     /// none.
     pub blocking: AffectedQuorums,
+    /// How many of those have no known leader, and so do not work with the broker either.
+    pub leaderless_count: usize,
     /// The quorums that stop with the broker because they are meant to have only one or two voters.
     pub without_redundancy: AffectedQuorums,
 }
@@ -69,6 +71,7 @@ impl Survey {
             let reason =
                 "no majority of it answers the broker that was asked, so the metadata may be out of date";
             check.blocking.add(|| CONTROLLER.to_owned(), reason.to_owned());
+            check.leaderless_count += 1;
         }
         // Nobody reads or writes a topic in the trash.
         let live = image.names.values().map(|id| &image.topics[id]);
@@ -95,6 +98,7 @@ impl Survey {
         let votes = state.replicas.iter().any(|replica| replica.id.broker() == broker && replica.is_voter);
         if wanted_voters >= REDUNDANT_VOTERS_MIN || is_moving {
             check.blocking.add(subject, reason);
+            check.leaderless_count += usize::from(state.leader_view.is_none());
         } else if votes {
             let reason = match state.replicas.iter().filter(|replica| replica.is_voter).count() {
                 1 => format!("broker {broker} is its only voter"),

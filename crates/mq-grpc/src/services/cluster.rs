@@ -89,6 +89,7 @@ async fn check_stop(call: &Call, request: v1::CheckStopRequest) -> Answer<v1::Ch
         can_stop: check.blocking.count == 0,
         blocking_count: check.blocking.count as i32,
         blocking: check.blocking.named.into_iter().map(affected).collect(),
+        leaderless_count: check.leaderless_count as i32,
         without_redundancy_count: check.without_redundancy.count as i32,
         without_redundancy: check.without_redundancy.named.into_iter().map(affected).collect(),
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::{sync::OnceCell, time::Instant};
 
 use super::cluster_change::chosen_id;
 use crate::{
@@ -11,9 +11,6 @@ use crate::{
 
 /// The pause between two checks of `--wait`. Each asks all brokers about all quorums of the one that is to stop.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
-/// How the reasons begin for a quorum that does not work even with the broker. If a broker words them differently, the
-/// stop is held, which is the safe error.
-const LEADERLESS_REASONS: [&str; 2] = ["no leader ", "no majority "];
 
 /// Exits with 0 if the broker can stop, else with 10. Without `hold_host`, a failed call ends the wait: a service manager
 /// also runs this after the broker has crashed, and must not be kept from starting it again.
@@ -28,25 +25,20 @@ pub(super) async fn run(
     hold_host: Option<&str>,
 ) -> anyhow::Result<Exit> {
     tokio::time::sleep(delay.unwrap_or_default()).await;
-    let mut began = Instant::now();
-    let mut last_said = String::new();
+    let (mut began, mut last_said) = (Instant::now(), String::new());
+    let broker_id = OnceCell::new();
     loop {
-        let checked = check(session, broker).await;
-        if let (Some(host), Ok(check)) = (hold_host, &checked)
-            && is_needed(check)
-            && tokio::net::lookup_host((host, 0)).await.is_ok()
+        let checked = check(session, broker, &broker_id).await;
+        if let Ok(check) = &checked
+            && is_held(check, hold_host).await
         {
             began = Instant::now();
         }
+
         let time_left = wait.unwrap_or_default().saturating_sub(began.elapsed());
         let waiting = match checked {
-            Ok(check) => match check.blocking.first().filter(|_| !time_left.is_zero()) {
-                Some(first) => {
-                    let count = counted(check.blocking_count, "quorum");
-                    format!("waiting for {count}; {}: {}", first.subject, first.reason)
-                }
-                None => return report(session, &check),
-            },
+            Ok(check) if check.can_stop || time_left.is_zero() => return report(session, &check),
+            Ok(check) => awaited(&check),
             Err(error) if hold_host.is_none() || time_left.is_zero() => return Err(error),
             Err(error) => format!("waiting for a check to succeed; {error}"),
         };
@@ -58,18 +50,21 @@ pub(super) async fn run(
     }
 }
 
-async fn check(session: &Session, broker: BrokerChoice) -> anyhow::Result<StopCheck> {
-    let broker_id = chosen_id(session, broker).await?;
-    Ok(StopCheck::new(broker_id, session.call(session.client.check_stop(broker_id)).await?))
+/// Finding the id of `--self` takes a call, whose failure counts as that of a check.
+async fn check(session: &Session, broker: BrokerChoice, id: &OnceCell<i32>) -> anyhow::Result<StopCheck> {
+    let id = *id.get_or_try_init(|| chosen_id(session, broker)).await?;
+    Ok(StopCheck::new(id, session.call(session.client.check_stop(id)).await?))
 }
 
-/// Whether the stop would end a quorum that works now. Quorums beyond the end of the list are taken to work if the
-/// controller does.
-fn is_needed(check: &StopCheck) -> bool {
-    let works = |reason: &str| !LEADERLESS_REASONS.iter().any(|beginning| reason.starts_with(beginning));
-    let has_unnamed = i64::from(check.blocking_count) > check.blocking.len() as i64;
-    check.blocking.iter().any(|quorum| works(&quorum.reason))
-        || has_unnamed && check.blocking.iter().all(|quorum| quorum.subject != "controller")
+/// Whether the stop would end a quorum that works now, and whose other brokers are meant to keep running.
+async fn is_held(check: &StopCheck, hold_host: Option<&str>) -> bool {
+    let Some(host) = hold_host else { return false };
+    check.blocking_count > check.leaderless_count && tokio::net::lookup_host((host, 0)).await.is_ok()
+}
+
+fn awaited(check: &StopCheck) -> String {
+    let first = check.blocking.first().map(|first| format!("; {}: {}", first.subject, first.reason));
+    format!("waiting for {}{}", counted(check.blocking_count, "quorum"), first.unwrap_or_default())
 }
 
 fn report(session: &Session, check: &StopCheck) -> anyhow::Result<Exit> {

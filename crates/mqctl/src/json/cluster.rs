@@ -59,6 +59,7 @@ pub struct StopCheck {
     pub can_stop: bool,
     pub blocking: Vec<AffectedQuorum>,
     pub blocking_count: i32,
+    pub leaderless_count: i32,
     pub without_redundancy: Vec<AffectedQuorum>,
     pub without_redundancy_count: i32,
 }
@@ -78,6 +79,7 @@ impl StopCheck {
             can_stop: response.can_stop,
             blocking: converted(response.blocking),
             blocking_count: response.blocking_count,
+            leaderless_count: response.leaderless_count,
             without_redundancy: converted(response.without_redundancy),
             without_redundancy_count: response.without_redundancy_count,
         }

@@ -128,6 +128,7 @@ fn stop_check(can_stop: bool) -> v1::CheckStopResponse {
         can_stop,
         blocking: if can_stop { Vec::new() } else { quorum("t/1") },
         blocking_count: if can_stop { 0 } else { 3 },
+        leaderless_count: 0,
         without_redundancy: quorum("one/0"),
         without_redundancy_count: 1,
     }
@@ -363,18 +364,13 @@ async fn can_stop_answers_by_its_exit_code_and_waits_for_a_yes() {
 
 #[tokio::test]
 async fn can_stop_holds_only_for_a_working_quorum_and_a_name_that_resolves() {
-    let blocked = |subject: &str, reason: &str, blocking_count| {
-        let blocking = vec![v1::AffectedQuorum { subject: subject.to_owned(), reason: reason.to_owned() }];
-        v1::CheckStopResponse { blocking, blocking_count, ..Default::default() }
-    };
-    let needed = blocked("t/1", "needs 2 of 3 voters in sync", 1);
-    // A name with an empty label fails without a query.
+    let blocked = |leaderless_count| v1::CheckStopResponse { leaderless_count, ..stop_check(false) };
+    // Three quorums block the stop. A name with an empty label fails without a query.
     for (host, answer, code) in [
-        ("localhost", needed.clone(), 0),
-        ("gone..invalid", needed, 10),
-        ("localhost", blocked("t/1", "no leader reports", 1), 10),
-        ("localhost", blocked("t/1", "no leader reports", 2), 0),
-        ("localhost", blocked("controller", "no majority of it answers", 2), 10),
+        ("localhost", blocked(0), 0),
+        ("gone..invalid", blocked(0), 10),
+        ("localhost", blocked(2), 0),
+        ("localhost", blocked(3), 10),
     ] {
         let answers = [answer.clone(), answer.clone(), answer.clone(), stop_check(true)];
         let mqctl = Cluster { stop_checks: Mutex::new(answers.map(Ok).into()), ..Cluster::default() };

@@ -149,6 +149,20 @@ fn only_a_sound_voter_that_has_caught_up_counts() {
 fn metadata_that_is_not_confirmed_holds_the_stop_up() {
     let found = cluster(3, 3).check_stop(BrokerId(2), false, |topic| &topic.name);
     assert_eq!((found.blocking.count, found.blocking.named[0].subject.as_str()), (1, "controller"));
+    assert_eq!(found.leaderless_count, 1);
+}
+
+#[test]
+fn blocking_quorums_without_a_leader_are_counted() {
+    let counts = |survey: &Survey| {
+        let found = check(survey, 2);
+        (found.blocking.count, found.leaderless_count)
+    };
+    let mut survey = cluster(3, 3);
+    survey.reports.remove(&BrokerId(3));
+    assert_eq!(counts(&survey), (2, 0));
+    view_on(&mut survey, 1).serving = false;
+    assert_eq!(counts(&survey), (2, 1));
 }
 
 #[test]
