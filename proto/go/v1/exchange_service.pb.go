@@ -1343,7 +1343,7 @@ type SetPolicyRequest struct {
 	Policy         *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	ValidateOnly   bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`       // reports `deletions` instead of failing because of them
 	AllowDeletions bool                   `protobuf:"varint,3,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"` // as in AlterConfigsRequest
-	// Fail with INVALID_REQUEST if the name is in use when the call begins. Of two simultaneous calls, both may succeed.
+	// Fail with INVALID_REQUEST if the name is in use. Below level 16, two simultaneous calls may both succeed.
 	CreateOnly    bool `protobuf:"varint,4,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

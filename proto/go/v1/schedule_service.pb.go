@@ -305,7 +305,7 @@ type SetScheduleRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Schedule     *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	ValidateOnly bool                   `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	// Fail with INVALID_REQUEST if the name is in use when the call begins. Of two simultaneous calls, both may succeed.
+	// Fail with INVALID_REQUEST if the name is in use. Below level 16, two simultaneous calls may both succeed.
 	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

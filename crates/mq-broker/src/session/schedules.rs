@@ -129,6 +129,7 @@ impl ScheduleCalls<'_> {
         client.require_topic(Write, &definition.topic)?;
         client.count_if_error(client.catch_up().await)?;
 
+        // The controller accepts an identical schedule, which it cannot tell from a repeated request.
         let name = &definition.name;
         if client.node().images.current().schedules.contains_key(name) {
             return client.count_if_error(Err(name_in_use("schedule", name)));
