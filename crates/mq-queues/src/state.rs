@@ -11,8 +11,7 @@ pub use patch::QueuePatch;
 
 use super::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::discards::DiscardLog;
-use crate::job_table::JobTable;
-use crate::job_table::NO_QUEUE;
+use crate::job_table::{JobTable, NO_QUEUE};
 use crate::ttl::TtlHistory;
 use jobs::Applying;
 use mq_model::invariants::Check;
