@@ -414,9 +414,12 @@ async fn keyless_records_of_atomic_calls_reach_all_partitions() {
         let mut reached = std::collections::BTreeSet::new();
         let mut number = 0;
         eventually(async || {
-            number += 1;
-            let call = atomic(&format!("{} {number}", value.len()), &[("t", &value)]);
-            reached.extend(running.atomic(&call).await.unwrap().partitions);
+            // The partitions are drawn at random, so it takes dozens of calls, and the pauses between attempts grow.
+            for _ in 0..16 {
+                number += 1;
+                let call = atomic(&format!("{} {number}", value.len()), &[("t", &value)]);
+                reached.extend(running.atomic(&call).await.unwrap().partitions);
+            }
             require(reached.len() == 16, format!("only the partitions {reached:?} have records"))
         })
         .await;
