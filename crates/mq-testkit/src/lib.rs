@@ -19,6 +19,10 @@ pub use cluster::Cluster;
 pub use mq_wait::{LONG, eventually, require, wait_at_most, wait_for, within};
 pub use port::{Port, listen, listen_at};
 
+/// A busy machine can stall a broker for longer than the default. The others would then take over its partitions, without
+/// their locks, and the controller would refuse to place replicas on it.
+const PATIENT_ELECTION_TIMEOUT_MS: u64 = 10_000;
+
 /// A new directory in `target/tmp`. `/tmp` may be in memory, where a sync does nothing.
 #[must_use]
 pub fn directory() -> TempDir {
@@ -62,7 +66,7 @@ pub fn start(adjust: &dyn Fn(&mut Options)) -> BoxFuture<'static, Running> {
 }
 
 /// Starts the brokers 1 to `count` with their exchanges, after `adjust` has changed the options of each. Their peer ports
-/// are any that are free, so a test that restarts brokers needs a [`Cluster`] instead.
+/// are any that are free, and a silent broker is noticed late, so a test of restarts or pauses needs a [`Cluster`] instead.
 ///
 /// Returns when all are connected and vote in quorum 0, so `count` is 1, 3 or 5.
 pub fn start_cluster(count: usize, adjust: &dyn Fn(&mut Options)) -> LocalBoxFuture<'_, Vec<Running>> {
@@ -75,6 +79,7 @@ pub fn start_cluster(count: usize, adjust: &dyn Fn(&mut Options)) -> LocalBoxFut
                 options.broker_id = BrokerId(id);
                 options.peer_endpoint = address.to_string();
                 options.seeds = seeds.clone();
+                options.election_timeout_ms = PATIENT_ELECTION_TIMEOUT_MS;
                 adjust(options);
             });
             let running = stopped.try_start(Some(listener)).await.expect("the broker starts");

@@ -1,7 +1,7 @@
 //! JobService on real brokers: partitions, batches, permissions, and waits through other brokers.
 
 use crate::queues::{ack, configure};
-use crate::running::{Connected, item_reason, record, start, start_three_with};
+use crate::running::{Connected, item_reason, record, start, start_three};
 use futures::StreamExt;
 use mq_proto::v1;
 use mq_proto::v1::job_service_client::JobServiceClient;
@@ -83,8 +83,7 @@ async fn an_id_stays_in_its_partition_when_partitions_are_added() {
 
 #[tokio::test]
 async fn many_large_results_reach_a_stream_on_any_broker() {
-    // On a busy machine, these results occupy a debug build for longer than the default, and a new leader has no locks.
-    let brokers = start_three_with(|options| options.election_timeout_ms = 10_000).await;
+    let brokers = start_three().await;
     brokers[0].create("t", 2).await;
     let ids = 0..150;
     brokers[0].enqueue("", ids.clone().map(|id| job(&id.to_string())).collect()).await;

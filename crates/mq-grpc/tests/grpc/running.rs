@@ -61,15 +61,10 @@ async fn start_broker(shards: u16, limits: mq_broker::Limits) -> Running {
 
 /// A cluster of the brokers 1 to 3, all of which vote in quorum 0.
 pub(crate) async fn start_three() -> Vec<Connected> {
-    start_three_with(|_| {}).await
-}
-
-pub(crate) async fn start_three_with(adjust: fn(&mut mq_broker::Options)) -> Vec<Connected> {
     let brokers = mq_testkit::start_cluster(3, &|options| {
         options.shards = 2;
         options.grpc_endpoint = format!("broker-{}:9650", options.broker_id);
         options.retention_interval_ms = 100;
-        adjust(options);
     })
     .await;
     join_all(brokers.into_iter().map(|running| serve(running, Default::default()))).await
