@@ -5,7 +5,7 @@ import org.apache.rocketmq.client.impl.MQClientManager;
 
 /**
  * A workload for fault runs: {@code Faults NAMESRV produce [FIRST_NUMBER]} or {@code Faults NAMESRV
- * consume NAME}. Both run until their input closes, and keep the client's default timeouts.
+ * consume NAME}. Both run until their input closes, with default timeouts once they are ready.
  *
  * <p>Each event is a line, with MS from the wall clock. KIND is plain, ordered, delayed or
  * transaction, and each kind has its own numbers. DUE_MS is 0 without a delay.
@@ -25,6 +25,9 @@ import org.apache.rocketmq.client.impl.MQClientManager;
 final class Faults {
   /** Begins the names of topics and groups. */
   static final String PREFIX = "faults-";
+
+  /** On a busy machine, loading the classes for the first request can outlast the default. */
+  private static final int START_TIMEOUT_MS = 30_000;
 
   public static void main(String[] arguments) {
     int status = 0;
@@ -51,11 +54,15 @@ final class Faults {
   /** A client would choose at random, and could miss the broker that gets the fault. */
   static void beginAtFirst(ClientConfig client, String nameServers) {
     Clients.setAddresses(client, nameServers.split(";")[0]);
+    client.setMqClientApiTimeout(START_TIMEOUT_MS);
   }
 
-  /** Gives a client all name servers. It stays with its present one until that fails. */
+  /** Restores the timeout, and adds all name servers. The present one stays until it fails. */
   static void allowAll(ClientConfig client, String nameServers) throws Exception {
     var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(client);
+    int defaultMs = new ClientConfig().getMqClientApiTimeout();
+    client.setMqClientApiTimeout(defaultMs);
+    instance.getClientConfig().setMqClientApiTimeout(defaultMs);
     instance.getMQClientAPIImpl().updateNameServerAddressList(nameServers);
 
     // The list is shuffled. A client that had chosen the present one from it would try the next.
