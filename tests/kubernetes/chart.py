@@ -251,7 +251,7 @@ def restart_with_a_broker_down(mq, values):
         mq.upgrade(values)
         mq.wait_for_status()
         mq.stop("mq-1")
-        mq.wait_for_status(replicas=3)
+        wait_for("the new mq-1", lambda: mq.pod("mq-1"))
         assert mq.pod("mq-1")["metadata"]["annotations"]["repaired"] == "yes" and pod_ids < mq.pod_ids()
     mq.wait_for_brokers(3)
     return values
