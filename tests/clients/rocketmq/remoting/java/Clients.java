@@ -24,7 +24,7 @@ final class Clients {
   /** The body of the message that creates a topic. */
   static final String SEED = "seed";
 
-  private static final int TIMEOUT_MS = 30_000;
+  static final int TIMEOUT_MS = 30_000;
 
   final DefaultMQProducer producer;
   private final String nameServers;

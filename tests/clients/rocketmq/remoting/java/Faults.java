@@ -26,9 +26,6 @@ final class Faults {
   /** Begins the names of topics and groups. */
   static final String PREFIX = "faults-";
 
-  /** On a busy machine, loading the classes for the first request can outlast the default. */
-  private static final int START_TIMEOUT_MS = 30_000;
-
   public static void main(String[] arguments) {
     int status = 0;
     try {
@@ -54,7 +51,8 @@ final class Faults {
   /** A client would choose at random, and could miss the broker that gets the fault. */
   static void beginAtFirst(ClientConfig client, String nameServers) {
     Clients.setAddresses(client, nameServers.split(";")[0]);
-    client.setMqClientApiTimeout(START_TIMEOUT_MS);
+    // On a busy machine, loading the classes for the first request can outlast the default.
+    client.setMqClientApiTimeout(Clients.TIMEOUT_MS);
   }
 
   /** Restores the timeout, and adds all name servers. The present one stays until it fails. */
